@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
+use std::process::Command;
 
 use crate::cluster::Cluster;
 use crate::config_apply::{check, write};
@@ -76,6 +77,61 @@ fn what_git_ignores_or_has_not_checked_out_is_left_alone() {
     for prefix in ["//", "/app//", "//prod/", "/app/../"] {
         check(cluster, &format!("config apply p {prefix}"), 128, "path segment");
     }
+}
+
+#[test]
+fn a_tracked_file_is_applied_although_gitignore_matches_it() {
+    let cluster = &Cluster::start("config-tracked", 1);
+    write(cluster, "p/.gitignore", "*.env\nlog/\n");
+    for name in ["p/shared.env", "p/own.env", "p/log/level", "p/log/today"] {
+        write(cluster, name, "");
+    }
+    for line in ["init -q", "add -f p/shared.env p/log/level"] {
+        let mut git = Command::new("git");
+        git.env_remove("GIT_DIR").env_remove("GIT_WORK_TREE").env_remove("GIT_INDEX_FILE");
+        assert!(
+            git.args(line.split(' ')).current_dir(cluster.path()).status().expect("git").success()
+        );
+    }
+    check(cluster, "config apply p /", 0, "own.env");
+    assert_eq!(keys(cluster), "/.gitignore /log/level /shared.env");
+}
+
+#[test]
+fn a_misplaced_pattern_neither_deletes_nor_prints_a_secret() {
+    let cluster = &Cluster::start("config-misplaced", 1);
+    for (name, text) in [(".git/HEAD", ""), (".gitignore", ".env"), ("prod/.env", "hunter2")] {
+        write(cluster, name, text);
+    }
+    check(cluster, "put /app/secrets/a x", 0, "OK");
+    assert!(!check(cluster, "config diff prod /app/", 1, "Hidden value").contains("hunter2"));
+    check(cluster, "config diff prod /app/ --mask ./prod/a", 2, "relative to the prefix");
+    check(cluster, "config diff prod prod/ --exclude prod/.env", 0, "No differences");
+    check(cluster, "config diff . /app/ --exclude ./prod/a", 1, "to create");
+    let apply = "config apply prod/ /app/ --prune";
+    check(cluster, &format!("{apply} --exclude prod/secrets/"), 1, "relative to the prefix");
+    for pattern in ["/prod/secrets/", "secrets/"] {
+        write(cluster, ".quorraignore", pattern);
+        check(cluster, apply, 1, "would not protect that key");
+    }
+    let output = check(cluster, &format!("{apply} --exclude-from .quorraignore"), 0, "0 deleted");
+    assert!(!output.contains("is above"), "{output}");
+    assert_eq!(keys(cluster), "/app/.env /app/secrets/a");
+    write(cluster, ".quorraignore", "prod/");
+    check(cluster, apply, 0, "1 deleted");
+}
+
+#[test]
+fn an_empty_subdirectory_does_not_fall_back_to_an_earlier_directory() {
+    let cluster = &Cluster::start("config-fallback", 1);
+    write(cluster, "base/db/host", "localhost");
+    write(cluster, "prod/db/host", "prod-db");
+    check(cluster, "config diff base/ prod/", 1, "is also a directory");
+    check(cluster, "config apply base prod /", 0, "1 created");
+    fs::remove_file(cluster.path().join("prod/db/host")).expect("a file");
+    check(cluster, "config apply base prod /", 1, "db/\" is empty");
+    check(cluster, "config diff prod base /", 1, "1 to update");
+    check(cluster, "config apply base prod / --allow-empty", 0, "1 updated");
 }
 
 #[test]

@@ -101,8 +101,8 @@ pub(super) fn command() -> Command {
         .after_help(
             "Each file is one key, and only changed keys are written. If several directories have a \
              file, the last one wins. PREFIX must end with a slash. Keys that match a .quorraignore or \
-             .gitignore file in the directories are neither written nor pruned. .git is skipped, and \
-             symbolic links are refused.",
+             .gitignore file in the directories are not pruned. Their files are skipped, except for those \
+             that match only .gitignore and that git tracks. .git is skipped, and symbolic links are refused.",
         )
 }
 

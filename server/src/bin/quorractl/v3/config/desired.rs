@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
 use clap::Arg;
 use quorra_net::proto::KeyValue;
 
 use super::directory::{self, FileError, path_of};
 use super::layer::Layer;
-use super::plan::{LeasedKeys, Plan};
+use super::plan::{Change, LeasedKeys, Plan};
 use super::syntax::{self, SyntaxError};
 use super::tree::{self, Files};
 use super::{failure, listed, path_argument, prefix_argument, release};
@@ -27,7 +28,7 @@ pub(super) fn flags() -> impl Iterator<Item = Arg> {
         ),
         boolean(
             "allow-empty",
-            "Accept --prune with a directory or subdirectory that has no files.",
+            "Delete or replace keys even if their directory or subdirectory has no files.",
         ),
         boolean("validate", "Refuse .json, .yaml, .yml and .toml files that do not parse."),
         boolean("no-gitignore", "Include the files that git ignores."),
@@ -48,10 +49,20 @@ pub(super) enum DesiredError {
     )]
     NoFiles(PathBuf, String),
     #[error(
-        "{0:?} is empty, like a submodule that is not checked out, so --prune would delete its keys. \
+        "{0:?} is empty, like a submodule that is not checked out, so its keys would be lost. \
          Run git submodule update --init, or if you mean that, add --allow-empty"
     )]
     EmptySubdirectory(PathBuf),
+    #[error(
+        "{:?} matches {}, but is above the given directories, so it would not protect that key. Nothing \
+         was changed. Move the pattern to a .quorraignore in one of them, or use --exclude",
+        .0, go::quote(.1)
+    )]
+    ExcludedAbove(PathBuf, Bytes),
+    #[error(
+        "--{0} {1:?} begins with the directory {2:?}, but patterns are relative to the prefix. Leave that part out"
+    )]
+    PathAsPattern(&'static str, String, PathBuf),
     #[error("{0:?} needs a directory in place of the file {1:?}. Rename one of them")]
     BelowFile(PathBuf, PathBuf),
     #[error(
@@ -66,6 +77,8 @@ pub(super) struct Desired<'a> {
     prunes: bool,
     pub(super) exclusions: Exclusions,
     allows_empty: bool,
+    /// The directories as they were given.
+    pub(super) paths: Vec<&'a Path>,
     layers: Vec<Layer>,
     files: Files,
 }
@@ -92,22 +105,34 @@ impl<'a> Desired<'a> {
         Self::read(flags, &paths, prefix).map_err(failure)
     }
 
-    fn read(flags: &Flags<'_>, paths: &[&Path], prefix: &'a str) -> Result<Self, DesiredError> {
+    fn read(flags: &Flags<'_>, paths: &[&'a Path], prefix: &'a str) -> Result<Self, DesiredError> {
         let (prunes, allows_empty) = (flags.is_set("prune"), flags.is_set("allow-empty"));
+        check_patterns(flags, "exclude", paths, prefix)?;
         let mut exclusions = Exclusions::of_flags(flags, &[prefix])?;
         let list = |path: &&Path| {
             Layer::list(path, prefix, &mut exclusions, !flags.is_set("no-gitignore"))
         };
         let mut layers = paths.iter().map(list).collect::<Result<Vec<_>, _>>()?;
+        let given =
+            Vec::from_iter(flags.texts("exclude-from").into_iter().flat_map(std::fs::canonicalize));
         for layer in &mut layers {
             layer.exclude(prefix, &exclusions);
-            layer.log_warnings();
+            layer.log_warnings(&given);
         }
+        warn_of_missing_prefix(prefix, &layers);
         let files = merge(&layers, flags.is_set("validate"))?;
         let empty = layers.iter().position(|it| files.is_empty() || it.empty.contains(&Vec::new()));
         match empty.filter(|_| prunes && !allows_empty) {
             Some(at) => Err(DesiredError::NoFiles(paths[at].into(), prefix.into())),
-            None => Ok(Self { prefix, prunes, exclusions, allows_empty, layers, files }),
+            None => Ok(Self {
+                prefix,
+                prunes,
+                exclusions,
+                allows_empty,
+                paths: paths.to_vec(),
+                layers,
+                files,
+            }),
         }
     }
 
@@ -117,15 +142,33 @@ impl<'a> Desired<'a> {
             Vec::from_iter(live.iter().filter(|it| !self.exclusions.contains(&it.key)).cloned());
         let prunes = |name: &[u8]| self.prunes && !self.is_ignored_by_git(name);
         let plan = Plan::new(self.prefix, &self.files, &managed, prunes)?;
-        for deletion in plan.changes.iter().filter(|it| it.new.is_none() && !self.allows_empty) {
-            let name = &deletion.key[self.prefix.len()..];
-            for Layer { root, empty, .. } in &self.layers {
-                if let Some(directory) = empty.iter().find(|it| name.starts_with(it)) {
-                    return Err(DesiredError::EmptySubdirectory(path_of(root, directory)));
-                }
+        plan.changes.iter().try_for_each(|change| self.check(change))?;
+        Ok(plan)
+    }
+
+    /// Refuses a change that comes from a misplaced `.quorraignore` or an incomplete checkout.
+    fn check(&self, change: &Change) -> Result<(), DesiredError> {
+        let name = &change.key[self.prefix.len()..];
+        if let Some(file) = self.layers.iter().find_map(|it| it.excluding_file_above(name)) {
+            return Err(DesiredError::ExcludedAbove(file, change.key.clone()));
+        } else if change.old.is_none() || self.allows_empty {
+            return Ok(());
+        }
+        let has_file = |layer: &Layer| layer.names.iter().any(|it| it == name);
+        for (at, Layer { root, empty, .. }) in self.layers.iter().enumerate() {
+            // The key would be deleted, or fall back to the value of an earlier layer.
+            if let Some(directory) = empty.iter().find(|it| !it.is_empty() && name.starts_with(it))
+                && !self.layers[at + 1..].iter().any(has_file)
+            {
+                return Err(DesiredError::EmptySubdirectory(path_of(root, directory)));
             }
         }
-        Ok(plan)
+        Ok(())
+    }
+
+    /// Whether a `.gitignore` above the given directories matches this name.
+    pub(super) fn is_git_ignored_above(&self, name: &[u8]) -> bool {
+        self.layers.iter().any(|layer| layer.is_git_ignored_above(name))
     }
 
     fn is_ignored_by_git(&self, name: &[u8]) -> bool {
@@ -160,6 +203,40 @@ impl<'a> Desired<'a> {
         if let Err(error) = tree::from_keys(self.prefix, &pairs) {
             log(format_args!("Warning: export and render --prefix will fail, because {error}"));
         }
+    }
+}
+
+/// Refuses a path such as `prod/secrets/` as a pattern for the directory `prod`. It would protect nothing.
+pub(super) fn check_patterns(
+    flags: &Flags<'_>,
+    flag: &'static str,
+    paths: &[&Path],
+    prefix: &str,
+) -> Result<(), DesiredError> {
+    let plain = |path: &Path| path.strip_prefix(".").unwrap_or(path).to_owned();
+    for directory in paths.iter().map(|it| plain(it)) {
+        // The prefix or a subdirectory can have the same name.
+        if Path::new(prefix).starts_with(&directory)
+            || directory.is_relative() && paths.iter().any(|it| it.join(&directory).exists())
+        {
+            continue;
+        }
+        for pattern in flags.texts(flag).into_iter().filter(|it| !it.starts_with(prefix)) {
+            if plain(Path::new(pattern)).parent().is_some_and(|it| it.starts_with(&directory)) {
+                return Err(DesiredError::PathAsPattern(flag, pattern.into(), directory));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// In `apply base/ prod/ $UNSET`, the last directory becomes the prefix.
+fn warn_of_missing_prefix(prefix: &str, layers: &[Layer]) {
+    let is_other = |path: PathBuf| layers.iter().all(|layer| !layer.root.starts_with(&path));
+    if !prefix.starts_with('/') && Path::new(prefix).canonicalize().is_ok_and(is_other) {
+        log(format_args!(
+            "Warning: the prefix {prefix:?} is also a directory. Check that the last argument is not missing."
+        ));
     }
 }
 

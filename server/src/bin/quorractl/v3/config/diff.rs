@@ -51,6 +51,7 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
 
 fn show(flags: &Flags<'_>, out: &mut dyn Write) -> Result<Plan, Failure> {
     let (is_json, desired) = (wants_json(flags)?, Desired::of_flags(flags)?);
+    desired::check_patterns(flags, "mask", &desired.paths, desired.prefix).map_err(failure)?;
     let masked = Patterns::new(desired.prefix, &Line::of_flag(flags, "mask")).map_err(failure)?;
     let (live, revision) =
         read(&Client::open(flags, out)?, desired.prefix, None).map_err(failure)?;
@@ -64,9 +65,11 @@ fn show(flags: &Flags<'_>, out: &mut dyn Write) -> Result<Plan, Failure> {
     }
     let deadline = Instant::now() + SEARCH_TIME;
     for change in &plan.changes {
+        let name = &change.key[desired.prefix.len()..];
         // A key without a file may be a secret that was put by hand.
         let is_hidden = change.new.is_none() && !flags.is_set("show-deleted")
-            || masked.matches(&change.key[desired.prefix.len()..]);
+            || masked.matches(name)
+            || desired.is_git_ignored_above(name);
         let details = if is_hidden { sizes("Hidden", change) } else { hunks(change, deadline) };
         write!(out, "{} {}\n{details}", change.action(), go::quote(&change.key))?;
     }

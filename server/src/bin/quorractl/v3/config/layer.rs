@@ -1,5 +1,6 @@
 //! Lists one of the directories that `diff` and `apply` are given, and reads its ignore files.
 
+use std::cell::LazyCell;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -8,11 +9,27 @@ use bytes::Bytes;
 
 use super::desired::DesiredError;
 use super::directory::{self, at, metadata, path_of};
-use super::listed;
+use super::{listed, tracked};
 use crate::exclusions::{Exclusions, Line, Patterns};
 use crate::v3::report::log;
 
 const IGNORE_FILE: &str = ".quorraignore";
+
+/// The ignore files of a directory further up in the repository. They select no files, but show what may be secret.
+struct Ancestor {
+    path: PathBuf,
+    /// From there to the layer's root, with a final slash.
+    descent: Vec<u8>,
+    excluded: Patterns,
+    git_ignored: Patterns,
+}
+
+impl Ancestor {
+    /// A root that is ignored as a whole, such as a build's output, was named on purpose.
+    fn matches(&self, patterns: &Patterns, name: &[u8]) -> bool {
+        patterns.matches(&[&self.descent[..], name].concat()) && !patterns.matches(&self.descent)
+    }
+}
 
 #[derive(Default)]
 pub(super) struct Layer {
@@ -24,6 +41,7 @@ pub(super) struct Layer {
     /// What was skipped because of those patterns.
     skipped: Vec<Bytes>,
     uses_gitignore: bool,
+    ancestors: Vec<Ancestor>,
 }
 
 impl Layer {
@@ -36,7 +54,9 @@ impl Layer {
     ) -> Result<Self, DesiredError> {
         let root = directory::resolve(path)?;
         let mut layer = Self { root: root.clone(), uses_gitignore, ..Self::default() };
-        let mut excluded = Patterns::default();
+        layer.ancestors = layer.read_ancestors();
+        let (mut excluded, tracked) =
+            (Patterns::default(), LazyCell::new(|| tracked::names(&root)));
         layer.enter(prefix, b"", &mut excluded)?;
         layer.names = directory::list::<DesiredError>(&root, |name| {
             let key = [prefix.as_bytes(), name].concat();
@@ -45,7 +65,7 @@ impl Layer {
                 || path_of(&root, name).ends_with(IGNORE_FILE)
             {
                 return Ok(false);
-            } else if layer.git_ignored.matches(name) {
+            } else if layer.git_ignored.matches(name) && !tracked.contains(name) {
                 layer.skipped.push(Bytes::copy_from_slice(name));
                 return Ok(false);
             } else if name.ends_with(b"/") {
@@ -82,6 +102,39 @@ impl Layer {
         files.into_iter().filter(|it| self.uses_gitignore && it.is_file()).collect()
     }
 
+    /// These files do not count, so an invalid one is no error.
+    fn read_ancestors(&self) -> Vec<Ancestor> {
+        let root = &self.root;
+        let read = |path: &Path| {
+            let mut git_ignored = Patterns::default();
+            for file in self.git_files(path) {
+                let _matches_nothing = git_ignored.add_gitignore(b"", &file);
+            }
+            let excluded =
+                Line::of_file(&path.join(IGNORE_FILE)).and_then(|it| Patterns::new("", &it));
+            let descent =
+                [root.strip_prefix(path).unwrap_or(root).as_os_str().as_bytes(), b"/"].concat();
+            Ancestor {
+                path: path.into(),
+                descent,
+                excluded: excluded.unwrap_or_default(),
+                git_ignored,
+            }
+        };
+        let depth = root.ancestors().position(|it| it.join(".git").exists()).unwrap_or(0);
+        root.ancestors().skip(1).take(depth).map(read).collect()
+    }
+
+    /// The `.quorraignore` above the root that matches this name, if there is one.
+    pub(super) fn excluding_file_above(&self, name: &[u8]) -> Option<PathBuf> {
+        let ancestor = self.ancestors.iter().find(|it| it.matches(&it.excluded, name))?;
+        Some(ancestor.path.join(IGNORE_FILE))
+    }
+
+    pub(super) fn is_git_ignored_above(&self, name: &[u8]) -> bool {
+        self.ancestors.iter().any(|it| it.matches(&it.git_ignored, name))
+    }
+
     /// Drops the names that another layer excludes.
     pub(super) fn exclude(&mut self, prefix: &str, exclusions: &Exclusions) {
         for names in [&mut self.names, &mut self.skipped] {
@@ -90,7 +143,8 @@ impl Layer {
     }
 
     /// Reports what was skipped, and the ignore files further up in the repository, which do not count.
-    pub(super) fn log_warnings(&self) {
+    /// `given` has the real paths of `--exclude-from`.
+    pub(super) fn log_warnings(&self, given: &[PathBuf]) {
         let root = &self.root;
         let paths =
             |names: &[Bytes]| listed(names.iter().map(|it| format!("{:?}", path_of(root, it))));
@@ -100,25 +154,17 @@ impl Layer {
                 paths(&self.skipped)
             ));
         }
-        let depth = root.ancestors().position(|it| it.join(".git").exists()).unwrap_or(0);
-        for above in root.ancestors().skip(1).take(depth) {
+        for ancestor in &self.ancestors {
+            let above = &ancestor.path;
             let own = above.join(IGNORE_FILE);
-            if own.exists() {
+            if own.canonicalize().is_ok_and(|it| !given.contains(&it)) {
                 log(format_args!(
                     "Warning: {own:?} is above {root:?}, so it counts only with --exclude-from."
                 ));
             }
-            let (mut patterns, within) =
-                (Patterns::default(), root.strip_prefix(above).unwrap_or(root));
-            for file in self.git_files(above) {
-                let _only_for_a_warning = patterns.add_gitignore(b"", &file);
-            }
-            let is_ignored = |name: &[u8]| {
-                patterns.matches(&[within.as_os_str().as_bytes(), b"/", name].concat())
-            };
+            let is_ignored = |name: &[u8]| ancestor.matches(&ancestor.git_ignored, name);
             let names = Vec::from_iter(self.names.iter().filter(|it| is_ignored(it)).cloned());
-            // A directory that is ignored as a whole is a build's output, and was named on purpose.
-            if !names.is_empty() && !is_ignored(b"") {
+            if !names.is_empty() {
                 log(format_args!(
                     "Warning: the ignore rules of {above:?} do not count, so these files are included. \
                      To skip them, use --exclude:{}",

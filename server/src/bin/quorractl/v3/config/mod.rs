@@ -15,6 +15,7 @@ mod release_log;
 mod render;
 mod schedule;
 mod syntax;
+mod tracked;
 mod tree;
 
 use std::ffi::OsStr;
