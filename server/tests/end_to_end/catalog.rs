@@ -9,7 +9,7 @@ use crate::background::Background;
 use crate::binaries;
 use crate::cluster::{Cluster, wait_for};
 use crate::config_apply::{check, start, write};
-use crate::config_render::wipe;
+use crate::config_render::{wait_for_file, wipe};
 use crate::locks::DETACH;
 
 const REGISTER: &str = "catalog register web 127.0.0.1:8080 --ttl 10m --check-interval 20ms";
@@ -86,6 +86,20 @@ fn a_status_is_written_only_when_it_changes_and_a_drain_outlasts_it() {
     check(cluster, &format!(r#"put {KEY} {{"Addr":"127.0.0.1:8080","Metadata":null}}"#), 0, "OK");
     check(cluster, "catalog drain web 127.0.0.1:8080", 1, "quorractl 0.4.0");
     check(cluster, "catalog list --all", 0, "passing\n");
+}
+
+#[test]
+fn a_render_does_not_keep_a_drained_instance() {
+    let cluster = &Cluster::start("catalog-drain-render", 1);
+    let service = start(cluster, "service", REGISTER, &[]);
+    service.wait_for_text("Registered");
+    write(cluster, "t", "{% for it in service('web') %}{{ it.port }}{% endfor %};");
+    let _render = start(cluster, "render", "config render --template t --to ports --watch", &[]);
+    wait_for_file(cluster, "ports", "8080;");
+    check(cluster, "catalog drain web 127.0.0.1:8080", 0, "last passing instance");
+    wait_for_file(cluster, "ports", ";");
+    check(cluster, "catalog resume web 127.0.0.1:8080", 0, "Resumed");
+    wait_for_file(cluster, "ports", "8080;");
 }
 
 #[test]

@@ -110,8 +110,11 @@ impl Target {
     async fn drain(&self, reason: Option<&str>) -> Result<(), DrainError> {
         let found = self.change(|found| self.plan_drain(found, reason)).await?;
         if found.is_alone && found.record.is_some() {
-            log("Warning: this was the last passing instance. config render --watch keeps it in \
-                 its output, unless it has --allow-empty.");
+            log(format_args!(
+                "Warning: this was the last passing instance. config render --watch keeps it if it \
+                 has version 0.4.0, or cannot read {}",
+                catalog::health_key(&self.prefix)
+            ));
         }
         if let Some(record) = found.record.filter(|it| !self.keys.is_http_lease(it.lease))
             && timeout(self.client.command_timeout(), self.revoked(record.lease)).await.is_err()

@@ -32,6 +32,16 @@ pub(super) fn directory(root: &str, pairs: &[KeyValue]) -> (Directory, Vec<Strin
     (directory, warnings)
 }
 
+/// The service and address of each drain key among the health keys of the catalog at `root`.
+pub(crate) fn drained(root: &str, pairs: &[KeyValue]) -> Vec<(String, Address)> {
+    let mut found = Vec::new();
+    for (name, instances) in directory(root, pairs).0.take_services() {
+        let drained = instances.into_iter().filter(|(_, it)| it.state() == State::Drained);
+        found.extend(drained.map(|(address, _)| (name.clone(), address)));
+    }
+    found
+}
+
 /// The valid records by service, and a warning for each other key.
 #[derive(Default)]
 pub(crate) struct Catalog {

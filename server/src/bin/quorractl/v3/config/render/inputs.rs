@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use jiff::Timestamp;
+use quorra_net::catalog::health_key;
 use quorra_net::grpc::Code;
 use quorra_net::proto::KeyValue;
 
@@ -62,6 +63,8 @@ struct Round {
     services: BTreeMap<String, List>,
     /// The addresses of all records. They are read only if an instance may be kept.
     taken: Option<BTreeSet<Address>>,
+    /// Whether the health keys of the whole catalog are readable. None until an instance may be kept.
+    has_all_health: Option<bool>,
     has_all_services: bool,
     warnings: Vec<String>,
 }
@@ -170,8 +173,8 @@ impl Inputs {
         }
     }
 
-    /// Whether other services have taken all addresses of one. Even an empty result must then replace the
-    /// last output, which sends requests to them.
+    /// Whether all addresses of a service are drained or taken by others. Even an empty result must then
+    /// replace the last output, which sends requests to them.
     pub(super) fn has_displaced_service(&self) -> bool {
         self.round.services.values().any(|list| list.instances.is_empty())
     }
@@ -223,6 +226,9 @@ impl Inputs {
     }
 
     fn resolve(&mut self, name: &str, live: Instances) -> Result<(), InputError> {
+        if self.retention.may_keep(name, &live) {
+            self.forget_drained(name)?;
+        }
         if self.round.taken.is_none() && self.retention.may_keep(name, &live) {
             self.round.taken = Some(self.taken_addresses()?);
         }
@@ -233,6 +239,27 @@ impl Inputs {
             self.round.services.insert(name.to_owned(), list);
         }
         Ok(())
+    }
+
+    /// Reads the health keys of the whole catalog, or without that permission those of this service.
+    fn forget_drained(&mut self, name: &str) -> Result<(), InputError> {
+        let root = self.catalog_prefix.clone();
+        if self.round.has_all_health.is_none() {
+            self.round.has_all_health = Some(self.forget_drained_below(&root)?);
+        }
+        if self.round.has_all_health == Some(false) {
+            self.forget_drained_below(&record::service_prefix(&root, name)?)?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether the health keys for this prefix of records are readable.
+    fn forget_drained_below(&mut self, prefix: &str) -> Result<bool, InputError> {
+        let Some(pairs) = self.read_if_permitted(health_key(prefix))? else { return Ok(false) };
+        for (name, address) in record::drained(&self.catalog_prefix, &pairs) {
+            self.retention.forget(&name, &address);
+        }
+        Ok(true)
     }
 
     /// Reads the whole catalog, or without that permission the services that are rendered.
@@ -290,7 +317,7 @@ impl Inputs {
 fn retention_warning(name: &str, list: &List, kept: Option<Kept>) -> Option<String> {
     if list.instances.is_empty() {
         return Some(format!(
-            "{name:?} has no instances, and other services have taken its addresses"
+            "{name:?} has no instances, and its last addresses were drained or taken by other services"
         ));
     }
     let decision = match kept? {

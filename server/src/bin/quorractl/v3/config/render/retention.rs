@@ -3,7 +3,8 @@
 //! After an outage or a restore, a missing record usually means that its instance has not registered again
 //! yet. And a service without instances keeps its last ones, so that it cannot block updates of the others.
 //!
-//! A kept instance is only a guess, so it is dropped once another service has a record with its address.
+//! A kept instance is only a guess, so it is dropped once it is drained, or another service has a record
+//! with its address.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -45,7 +46,7 @@ pub(super) struct List {
 
 #[derive(Debug, Default)]
 struct Remembered {
-    /// Empty if other services have taken all its addresses.
+    /// Empty if all its addresses were drained, or taken by other services.
     list: List,
     /// Since when the service has had no record.
     absent_since: Option<Duration>,
@@ -99,6 +100,14 @@ impl Retention {
     /// The instances that were last rendered for each service.
     pub(super) fn lists(&self) -> impl Iterator<Item = (&String, &List)> {
         self.services.iter().map(|(name, it)| (name, &it.list))
+    }
+
+    /// From now on, this instance is rendered only if it has a record.
+    pub(super) fn forget(&mut self, name: &str, address: &Address) {
+        if let Some(service) = self.services.get_mut(name) {
+            service.list.instances.remove(address);
+            service.list.kept_since.remove(address);
+        }
     }
 
     /// Whether [`Self::resolve`] may keep instances, and therefore needs the addresses of other services.
