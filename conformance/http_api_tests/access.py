@@ -61,6 +61,10 @@ def permissions(cluster):
             now = root(chance.choice([f"PUT {target}?ttl=1h", f"DELETE {target}"]), status=None).revision
         if chance.random() < 0.5:
             headers["Authorization"] = root.node.v3("auth/authenticate", name=user, password="secret")["token"]
+        if line.startswith("DELETE /services") and root(f"GET /kv{WEB}h-1", status=None).status == 404:
+            # A drained instance has a status instead of a record.
+            if Client(root.node, f"{user}:secret")(f"GET /kv/quorra/health{WEB}h-1", status=None).status == 200:
+                transaction += f"\ndel /quorra/health{WEB}h-1"
         response = Client(root.node, f"{user}:secret")(line.replace("NOW", str(now)), status=None, **headers)
         done = subprocess.run(cluster.command(f"--user={user}:secret", "txn"), input=transaction + "\n\n\n",
                               capture_output=True, text=True)
@@ -71,6 +75,17 @@ def permissions(cluster):
         results["denied" if done.returncode else "allowed"] += 1
     assert min(results["denied"], results["allowed"]) > 40, results
     return dict(results)
+
+
+def drained(cluster):
+    root = secure(cluster, {"app": [("READWRITE", WEB, True), ("READ", "/quorra/health/", True)]})
+    app = Client(root.node, "app:secret")
+    app("PUT /services/web/h:1?ttl=1h")
+    ctl(cluster, "catalog drain web h:1")
+    app("DELETE /services/web/h:1", status=403)
+    ctl(cluster, "catalog resume web h:1")
+    app("DELETE /services/web/h:1")
+    app("DELETE /services/web/h:1", status=404)
 
 
 def passwords(cluster):
@@ -128,4 +143,4 @@ def audit(cluster):
     assert Response(waiting).status == 200
 
 
-ALL = permissions, passwords, audit
+ALL = permissions, drained, passwords, audit

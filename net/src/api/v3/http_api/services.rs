@@ -170,12 +170,27 @@ impl Registration {
     }
 }
 
+async fn has_visible_status(client: &mut Client, keys: &Keys) -> Result<bool, Error> {
+    match client.range(Range::of(single(&keys.status)), false).await {
+        Ok(read) => Ok(!read.records.is_empty()),
+        Err(error) if error.is_denial() => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
 /// The drain key stays, so that a drain outlasts a restart.
 pub(super) async fn deregister(client: &mut Client, keys: Keys) -> Result<Response, Error> {
     let [record, status] = [&keys.record, &keys.status].map(|it| deletion_of(&single(it)));
     let success = vec![Op::DeleteRange(record.clone()), Op::DeleteRange(status)];
     let answer = match client.write(Write::Txn(Txn { success, ..Txn::default() })).await {
-        Err(error) if error.is_denial() => client.write(Write::DeleteRange(record)).await?,
+        Err(error) if error.is_denial() => {
+            let answer = client.write(Write::DeleteRange(record)).await?;
+            // A drained instance stays registered through its status, and `resume` would list it.
+            if deleted_by(&answer) == 0 && has_visible_status(client, &keys).await? {
+                return Err(error);
+            }
+            answer
+        }
         answer => answer?,
     };
     let revision = answer.revision();
