@@ -105,6 +105,10 @@ def ttl(cluster):
     assert len(leases(http)) == 4
     http("PUT /kv/k", "permanent")
     http("DELETE /kv/lock")
+    for name in "abc":
+        http(f"PUT /kv/p/{name}?ttl=1h")
+    http.node.v3("kv/put", key=encode("/p/d"), lease=foreign)
+    http("DELETE /kv/p/?prefix")
     assert set(leases(http)) == {own, foreign}
     # A key that is repeated outlives one with a longer TTL.
     http("PUT /kv/left?ttl=4s")

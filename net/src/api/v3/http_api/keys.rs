@@ -176,6 +176,9 @@ pub(super) async fn delete(
     match &keys {
         Interval::Key(_) if deleted == 0 => return Ok(missing(&keys, revision)),
         Interval::Key(key) => Box::pin(ttl::release_replaced(client, key, key, revision)).await,
+        _ if deleted > 0 && client.port.facts().has_leases => {
+            Box::pin(ttl::release_deleted(client, keys.clone(), revision)).await;
+        }
         _ => {}
     }
     Ok(response::written(revision, &format!(",\"deleted\":{deleted}")))

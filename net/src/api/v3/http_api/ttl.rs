@@ -19,6 +19,11 @@ use super::keys::{Attempt, put_of, transact};
 use crate::api::View;
 use crate::api::v3::unary::unasked;
 
+/// Keys of a deleted prefix that are searched for leases, in one turn.
+const VISITS_MAX: usize = 2_000;
+/// Leases that one request revokes. Each takes a log entry before the response.
+const RELEASES_MAX: usize = 32;
+
 /// The upper half of a positive lease ID.
 fn tag_of(owner: &[u8]) -> i64 {
     i64::from(crc32c::crc32c(owner) >> 1).max(1)
@@ -170,18 +175,31 @@ pub(super) async fn release_replaced(
     owner: &[u8],
     revision: i64,
 ) {
-    // The write itself could return it only to a user with read permission.
     let key = Interval::Key(key.clone());
-    let previous = move |view: View<'_>| {
-        let store = view.replica.state().v3();
-        let is_kept = (store.compact_revision()..store.revision()).contains(&(revision - 1));
-        if !is_kept || view.replica.is_fenced() {
-            return None;
-        }
-        let (records, _) = Scan::new(key, revision - 1).advance(store, &mut 1, 1, usize::MAX);
-        records.first().map(Record::lease)
-    };
-    if let Some(lease) = client.port.inspect(previous).await.filter(|it| is_lease_of(owner, *it)) {
+    let previous = client.port.inspect(move |view| records_before(key, revision, view)).await;
+    if let Some(lease) = previous.first().map(Record::lease).filter(|it| is_lease_of(owner, *it)) {
         release(client, LeaseId(lease)).await;
     }
+}
+
+/// Releases the leases of the first keys that the write at `revision` has deleted. The others expire.
+pub(super) async fn release_deleted(client: &mut Client, keys: Interval, revision: i64) {
+    let deleted = client.port.inspect(move |view| records_before(keys, revision, view)).await;
+    let leased = deleted.into_iter().filter(|it| is_lease_of(it.key(), it.lease()));
+    let leases = Vec::from_iter(leased.map(|it| LeaseId(it.lease())).take(RELEASES_MAX));
+    for lease in leases {
+        release(client, lease).await;
+    }
+}
+
+/// The first of `keys` as they were before the write at `revision`. The write itself could return them only
+/// to a user with read permission.
+fn records_before(keys: Interval, revision: i64, view: View<'_>) -> Vec<Record> {
+    let store = view.replica.state().v3();
+    let is_kept = (store.compact_revision()..store.revision()).contains(&(revision - 1));
+    if !is_kept || view.replica.is_fenced() {
+        return Vec::new();
+    }
+    let mut visits = VISITS_MAX;
+    Scan::new(keys, revision - 1).advance(store, &mut visits, VISITS_MAX, usize::MAX).0
 }
