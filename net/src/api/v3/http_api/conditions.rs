@@ -8,7 +8,8 @@ use super::query::decimal;
 use crate::http::Headers;
 
 const TAGS_MAX: usize = 64;
-const EXPECTED: &str = "*, or up to 64 revisions in double quotes, such as \"7\"";
+const EXPECTED: &str = "*, or up to 64 revisions in double quotes. Keep a shell from removing \
+                        them, as in -H 'If-Match: \"7\"'";
 /// No key has this revision.
 const IMPOSSIBLE: i64 = -1;
 
