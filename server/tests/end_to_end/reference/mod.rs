@@ -1,8 +1,10 @@
 //! The generated pages on limits and metrics are current, and the alert rules match the metrics.
+//! The checks that the guarantees name exist.
 
 mod alerts;
 #[path = "../../../src/generated_page.rs"]
 mod generated_page;
+mod guarantees;
 mod limits;
 mod metrics;
 mod scrape;
