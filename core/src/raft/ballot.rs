@@ -11,13 +11,14 @@ use crate::plant::Bug;
 pub(super) struct Request {
     /// The election's term.
     pub(super) term: Term,
-    /// Only asks.
+    /// Whether this is a pre-vote.
     pub(super) pre: bool,
     /// The candidate's last entry.
     pub(super) last: Position,
 }
 
-/// Answers a request of the present term or, for a pre-vote, of any. True if a vote was given.
+/// Responds to a vote request of the current term, or to a pre-vote of any term. Returns true if a real
+/// vote was granted.
 ///
 /// Learners answer too: the candidate may know of their promotion before they do
 /// (etcd-io/etcd#10998).
@@ -32,7 +33,7 @@ pub(super) fn answer(
     let granted = is_granted(state, from, request, leader);
     let Request { term, pre, .. } = request;
     if pre {
-        // What is granted names the term asked about, what is refused the present one.
+        // A granted pre-vote carries the requested term. A rejection carries the current term.
         let term = if granted { term } else { state.term() };
         state.claim_term(from, Message::Vote { term, pre, granted }, out);
         return false;
@@ -47,7 +48,8 @@ pub(super) fn answer(
     granted
 }
 
-/// Refuses whatever came with an older term, in the present one.
+/// Sends a vote rejection with the current term. This also informs the sender of a stale message of
+/// that term.
 pub(super) fn refuse(state: &mut Common, from: MemberId, pre: bool, out: &mut Output) {
     let refusal = Message::Vote { term: state.term(), pre, granted: false };
     state.claim_term(from, refusal, out);
@@ -60,7 +62,7 @@ fn is_granted(state: &Common, from: MemberId, request: Request, leader: Option<M
     } else {
         vote == Some(from) || (vote.is_none() && leader.is_none())
     };
-    // A member that may have lost what it acknowledged cannot judge how new a log must be.
+    // A member that may have lost acknowledged entries cannot check that a candidate is up to date.
     let is_complete = state.mark.is_none() || Bug::IncompleteVoter.is_planted();
     is_free && is_complete && state.accepts_candidate(request.last)
 }

@@ -1,8 +1,7 @@
 //! A member that asks for votes (Raft paper, 5.2), or whether it would get them (thesis, 9.6).
 //!
-//! A pre-candidate changes nothing, neither here nor at those it asks: a member that was cut off
-//! cannot disturb a working cluster when it returns. A candidate's own vote counts like anyone's:
-//! only when it is durable.
+//! A pre-vote changes no member's term or vote, so a partitioned member cannot disrupt a working
+//! cluster when it returns. A candidate's own vote, like any other, counts only once it is durable.
 //!
 //! A candidate whose timeout expires becomes a pre-candidate in the same term. It still counts the
 //! votes of that term: voters with slow disks would otherwise always answer too late.
@@ -17,7 +16,7 @@ use super::{HardState, Message, Output, ReadReady};
 use crate::identity::MemberId;
 use crate::time::Instant;
 
-/// See the module.
+/// The state of a candidate or pre-candidate.
 #[derive(Debug)]
 pub(super) struct Candidate {
     campaign: Campaign,
@@ -25,12 +24,13 @@ pub(super) struct Candidate {
     /// The votes in the present term, if this member has asked for them.
     votes: Option<BTreeMap<MemberId, bool>>,
     deadline: Instant,
-    /// It lets another pre-candidate go first.
+    /// This member has abandoned its pre-vote in favour of another pre-candidate.
     has_withdrawn: bool,
 }
 
 impl Candidate {
-    /// Asks everyone. The caller has set term and vote for a real election.
+    /// Sends a vote request to every other voter. For a real election, the caller has already set the
+    /// term and the vote.
     pub(super) fn start(
         state: &mut Common,
         now: Instant,
@@ -77,12 +77,12 @@ impl Candidate {
         self.deadline = self.deadline.max(deadline);
     }
 
-    /// The next tick begins another campaign.
+    /// Expires the election timeout, so that the next tick starts another campaign.
     pub(super) fn hurry(&mut self) {
         self.deadline = Instant(0);
     }
 
-    /// This pre-vote leads to no election.
+    /// Keeps this pre-vote from starting an election, even if it is won.
     pub(super) fn withdraw(&mut self) {
         self.has_withdrawn = true;
     }
@@ -102,8 +102,8 @@ impl Candidate {
         }
     }
 
-    /// Only votes concern a candidate; those that it has not asked for are stale, and so is the
-    /// grant of a pre-vote for a term that has begun since.
+    /// Counts a vote, and ignores all other messages. A vote is stale if this member has not requested
+    /// it, or if it grants a pre-vote for a term that has already begun.
     pub(super) fn step(&mut self, state: &Common, from: MemberId, message: &Message) -> Next {
         match *message {
             Message::Vote { term, pre: true, granted: true } if term <= state.term() => Next::Stay,
@@ -121,7 +121,7 @@ impl Candidate {
         }
     }
 
-    /// The disk has answered: perhaps this member's own vote counts now.
+    /// Counts this member's own vote if the completed WAL write has made it durable.
     pub(super) fn on_durable(&mut self, state: &Common) -> Next {
         if let Some(votes) = &mut self.votes
             && state.writes.holds(state.hard_state)
@@ -131,7 +131,7 @@ impl Candidate {
         self.outcome(state)
     }
 
-    /// No reads without a leader.
+    /// Fails the pending reads, because there is no leader to confirm them.
     pub(super) fn flush(state: &mut Common, out: &mut Output) {
         let lost = core::mem::take(&mut state.reads).into_iter();
         out.reads.extend(lost.map(|context| ReadReady { context, index: None }));
@@ -151,7 +151,7 @@ impl Candidate {
         self.votes.as_ref().is_some_and(has_won) && state.writes.holds(state.hard_state)
     }
 
-    /// How the election stands.
+    /// The role transition that follows from the votes received so far.
     pub(super) fn outcome(&self, state: &Common) -> Next {
         if self.is_elected(state) {
             return Next::Lead;

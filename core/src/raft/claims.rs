@@ -1,11 +1,11 @@
-//! Claims: messages that promise something about this member's disk, held until it is true.
+//! Claims: outgoing messages that are held back until the state that they depend on is durable.
 //!
-//! What a claim needs is told by the message itself: its sender's term must be durable; a granted
-//! vote needs the vote, which shares one record with the term; a request for votes also needs the
-//! log that it boasts of. A claim whose term has passed is dropped: nobody waits for it.
+//! Every claim needs the sender's term to be durable. A granted vote also needs the vote, which shares
+//! one WAL record with the term. A vote request also needs the log up to the last entry that it
+//! advertises. Claims of an earlier term are obsolete and are dropped.
 //!
-//! At most one claim of a kind is held for each peer, the newest: they replace each other like
-//! messages that were lost. A granted vote is a kind of its own, which no other answer replaces.
+//! Only the newest claim of each kind is held for a peer. That is safe because Raft tolerates message
+//! loss. A granted vote is a kind of its own, so that no rejection replaces it.
 
 use alloc::collections::BTreeMap;
 use core::mem;
@@ -14,10 +14,10 @@ use super::writes::Writes;
 use super::{HardState, Index, Message, Output, Term};
 use crate::identity::MemberId;
 
-/// Peers that may have claims held for them; a peer above that may ask again.
+/// The limit on held claims. Further ones are dropped like lost messages.
 const CLAIMS_MAX: usize = 1024;
 
-/// What must be durable before a claim may leave.
+/// The state that must be durable before a claim is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Needs {
     /// This term and, for a granted vote, exactly this vote.
@@ -33,7 +33,8 @@ impl Needs {
     }
 }
 
-/// Claims of one kind replace each other. They leave in this order.
+/// A claim replaces a held one of the same kind. The claims for a peer are sent in the order of this
+/// enum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
     GrantedVote,
@@ -46,7 +47,7 @@ struct Claim {
     message: Message,
 }
 
-/// See the module.
+/// The messages that wait for a WAL write, by peer and kind.
 #[derive(Debug, Default)]
 pub(super) struct Claims {
     held: BTreeMap<(MemberId, Kind), Claim>,
@@ -73,7 +74,7 @@ impl Claims {
         }
     }
 
-    /// The disk has answered: sends what has come true.
+    /// After a WAL write completes, sends the claims whose state is now durable.
     pub(super) fn release(&mut self, writes: &Writes, out: &mut Output) {
         if self.held.is_empty() {
             return;
@@ -87,7 +88,7 @@ impl Claims {
         }
     }
 
-    /// The term has moved on, or the log was cut: drops what is no longer meant.
+    /// After a change of term or role, drops the claims of other terms and all vote requests.
     pub(super) fn moved_on(&mut self, term: Term) {
         self.held.retain(|_, claim| {
             let is_boast = matches!(claim.message, Message::RequestVote { .. });

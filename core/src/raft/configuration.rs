@@ -1,20 +1,19 @@
-//! The members that elect and commit, and those that only listen.
+//! Cluster membership as Raft sees it: voters and learners.
 //!
-//! A configuration takes effect when its entry is *applied* (as in etcd; the thesis, 4.1, lets it
-//! take effect when appended), and changes one member at a time, so that the majorities of
-//! neighbouring configurations always share a member. What makes this safe stands in
-//! [`raft`](super).
+//! A configuration takes effect when its entry is *applied*, as in etcd. (In the thesis, 4.1, it takes
+//! effect when appended.) It changes by one member at a time, so the quorums of consecutive
+//! configurations always overlap. See [`raft`](super) for the rules that make this safe.
 
 use alloc::collections::BTreeSet;
 
 use crate::identity::MemberId;
 
-/// The members that elect and commit, and those that only listen.
+/// The voters and learners of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Configuration {
     /// Counted in quorums.
     pub voters: BTreeSet<MemberId>,
-    /// Receive the log, count nowhere.
+    /// Receive the log, but count toward no quorum.
     pub learners: BTreeSet<MemberId>,
 }
 
@@ -31,13 +30,13 @@ impl Configuration {
         self.is_voter(member) || self.learners.contains(&member)
     }
 
-    /// Whether this member is a majority of its own.
+    /// Whether `member` is the only voter, and so a quorum by itself.
     #[must_use]
     pub fn is_sole_voter(&self, member: MemberId) -> bool {
         self.voters.len() == 1 && self.is_voter(member)
     }
 
-    /// All members but this one.
+    /// All voters and learners except `member`.
     pub fn others(&self, member: MemberId) -> impl Iterator<Item = MemberId> {
         self.voters.union(&self.learners).copied().filter(move |&other| other != member)
     }

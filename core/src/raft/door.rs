@@ -1,4 +1,4 @@
-//! What comes into Raft and what goes out of it, beside messages.
+//! The input and output types of Raft, other than peer messages.
 
 use alloc::vec::Vec;
 
@@ -7,28 +7,28 @@ use crate::disk::File;
 use crate::identity::MemberId;
 use crate::time::Duration;
 
-/// What never changes while a member runs.
+/// Settings that are fixed while a member runs.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// This member.
     pub id: MemberId,
     /// The base of the randomised election timeout.
     pub election_timeout: Duration,
-    /// How often a leader proves itself.
+    /// How often a leader sends heartbeats.
     pub heartbeat_interval: Duration,
-    /// Ask before disturbing (thesis, 9.6).
+    /// Whether a member holds a pre-vote before it increments its term (thesis, 9.6).
     pub pre_vote: bool,
     /// A leader that hears no quorum for one election timeout steps down (thesis, 6.2).
     pub check_quorum: bool,
-    /// Append messages in flight to one follower.
+    /// The limit on append messages in flight to one follower.
     pub inflight_messages_max: usize,
-    /// Append bytes in flight to one follower.
+    /// The limit on append bytes in flight to one follower.
     pub inflight_bytes_max: usize,
-    /// How much of one append message is filled with more than one entry.
+    /// Entries are batched into one append up to this size. A larger entry is sent alone.
     pub append_bytes_target: usize,
-    /// The in-memory tail of the log.
+    /// The size of the in-memory log tail above which applied entries are evicted.
     pub tail_bytes_max: usize,
-    /// Proposals are refused above this.
+    /// The size of uncommitted entries above which proposed commands are rejected.
     pub uncommitted_bytes_max: usize,
 }
 
@@ -37,23 +37,23 @@ pub struct Options {
 pub struct Restored {
     /// The newest durable term and vote.
     pub hard_state: HardState,
-    /// The log begins behind this entry: the checkpoint's, or (0, 0).
+    /// The entry before the log's first: the last one in the checkpoint, or (0, 0).
     pub base: Position,
-    /// The entries behind the base that fit the tail; gap-free up to the last one.
+    /// The newest entries after the base, to be kept in memory. They are contiguous and end at `last`.
     pub tail: Vec<Entry>,
     /// The last entry; equals the base for an empty log.
     pub last: Position,
     /// The newest entry that the disk ever held: leaders may have replaced it since.
     pub newest: Position,
-    /// What was known to be committed. At least the base.
+    /// The recovered commit index. It is at least the index of the base.
     pub commit_index: Index,
-    /// In force at `base.index`, replayed up to the applied index.
+    /// The configuration as of `applied_index`.
     pub configuration: Configuration,
-    /// Where apply stands.
+    /// The index of the last applied entry.
     pub applied_index: Index,
 }
 
-/// Term and vote: one record, never half of it (Raft paper, figure 2).
+/// The term and the vote, stored atomically in one WAL record (Raft paper, figure 2).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
     /// The newest term this member has seen.
@@ -62,7 +62,7 @@ pub struct HardState {
     pub vote: Option<MemberId>,
 }
 
-/// An entry's place: what "more up to date" compares, term first.
+/// An entry's term and index. The ordering is Raft's "more up-to-date": by term, then by index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
     /// The entry's term.
@@ -71,138 +71,138 @@ pub struct Position {
     pub index: Index,
 }
 
-/// What one submission writes to the log.
+/// The contents of one WAL write.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogBatch {
     /// Term and vote, if they changed.
     pub hard_state: Option<HardState>,
-    /// The log was reset to this base (a snapshot was installed); everything older is void.
+    /// The log's new base, if a snapshot was installed. It invalidates all entries written earlier.
     pub reset: Option<Position>,
-    /// In order; the first may overwrite what was written at its index and behind it before.
+    /// Consecutive entries. They replace all entries written earlier at or after the first one's index.
     pub entries: Vec<Entry>,
-    /// What is known to be committed. A restart that finds the batch must find this with it: the
-    /// rule that nobody campaigns before a committed change is applied rests on it.
+    /// The commit index. Recovery must never find the entries without it, or the member could campaign
+    /// before it has applied a committed configuration change.
     pub commit_index: Index,
 }
 
 /// The role in etcd's words, as `/v2/stats/self` prints it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RoleName {
-    /// Follows, or waits.
+    /// Follows a leader, or waits for one.
     Follower,
-    /// Asks whether an election could be won.
+    /// Holds a pre-vote.
     PreCandidate,
     /// Asks for votes.
     Candidate,
-    /// Leads.
+    /// Accepts and replicates proposals.
     Leader,
 }
 
-/// What an operator may want to read.
+/// An event to report to the operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Notice {
     /// The role changed.
     Role {
-        /// In this term.
+        /// The current term.
         term: Term,
-        /// To this.
+        /// The new role.
         role: RoleName,
     },
-    /// A leader is known, or none is.
+    /// The known leader has changed.
     Leader {
-        /// In this term.
+        /// The current term.
         term: Term,
-        /// Who.
+        /// The new leader, or `None` if no leader is known.
         leader: Option<MemberId>,
     },
     /// This leader steps down for the reason given.
     SteppedDown {
-        /// In this term.
+        /// The term in which it was the leader.
         term: Term,
-        /// In a few words.
+        /// A short explanation for the log.
         reason: &'static str,
     },
-    /// Others remember more of this member than its disk holds: it neither votes nor campaigns
-    /// until it has caught up with a leader.
+    /// This member may have lost entries that it acknowledged. It neither votes nor campaigns until it
+    /// has caught up with a leader.
     Incomplete,
-    /// The leader has committed other entries than this member: more members than a majority can
-    /// spare have lost what they had acknowledged. This one must end.
+    /// The leader and this member have committed different entries, so more members have lost
+    /// acknowledged entries than Raft tolerates. This member must exit.
     Overruled {
-        /// Who leads.
+        /// The leader whose log conflicts.
         leader: MemberId,
         /// The first entry that differs, as far as the message showed.
         index: Index,
     },
-    /// A file does not read back as it was written. What it was to take the place of is kept, and
+    /// A file does not read back as it was written. The data that it was to replace is kept, and
     /// another checkpoint is taken.
     Unreadable {
-        /// Which.
+        /// The file that failed verification.
         file: File,
-        /// In a few words.
+        /// A short explanation for the log.
         reason: &'static str,
     },
-    /// A peer sent what no correct peer sends; it was dropped.
+    /// A peer's message violated the protocol and was dropped.
     Misbehaved {
-        /// Who.
+        /// The sender.
         peer: MemberId,
-        /// In a few words.
+        /// A short explanation for the log.
         reason: &'static str,
     },
-    /// A member's state is not what a majority made of the same entries.
+    /// A member's state differs from the quorum's after applying the same entries.
     Diverged {
-        /// Whose.
+        /// The member whose state differs.
         member: MemberId,
-        /// Where it showed.
+        /// The index at which the difference was detected.
         index: Index,
     },
-    /// Members made different states of the same entries, and no majority agrees on one.
+    /// The members' states differ after applying the same entries, and no quorum agrees on one.
     Undecided {
-        /// Where it showed.
+        /// The index at which the difference was detected.
         index: Index,
     },
-    /// A new leader found nobody who could tell it the cluster's time: its wall clock counts.
+    /// A new leader could not get the cluster time from any member, and falls back on its wall clock.
     TimeForgotten,
     /// A self-repair is complete: the member has fetched its data, and votes and serves again.
     Repaired,
     /// A member that repairs itself has found no leader for a while.
     RepairStalled,
-    /// An outvoted member cannot set its state aside, so it does not take the leader's.
+    /// A diverged member cannot set its own state aside, so it does not install the leader's snapshot.
     RepairBlocked {
-        /// In a few words.
+        /// A short explanation for the log.
         reason: &'static str,
     },
 }
 
-/// Why a proposal was not taken.
+/// Why a proposal or a leadership transfer was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refused {
     /// Only a leader takes proposals.
     NotLeader,
-    /// Leadership is to go to another member.
+    /// The leader is transferring leadership, or is about to because it was removed or fenced.
     Transferring,
     /// Too many bytes wait to be committed.
     Overloaded,
-    /// An earlier change of the configuration is not applied, or nothing of this term is.
+    /// The leader has yet to apply an earlier configuration change, or the first entry of its term.
     ChangePending,
-    /// Leadership cannot go to that member: it is unknown or a learner, or nobody is left.
+    /// The transfer target is unknown or a learner, or no other voter is active.
     BadTransferee,
 }
 
-/// A confirmed read: once `index` is applied, the state is as new as the request.
+/// The result of a `ReadIndex` request. The read is linearizable once `index` is applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadReady {
     /// As given to [`Raft::read_index`](super::Raft::read_index).
     pub context: ReadContext,
-    /// What must be applied first; none if the leadership changed and the read must fail.
+    /// The index to apply before reading, or `None` if the read could not be confirmed.
     pub index: Option<Index>,
 }
 
-/// What Raft wants from its replica. All of it may be carried out at once.
+/// Actions for the replica to carry out. None of them has to wait for the disk.
 #[derive(Debug, Default)]
 pub struct Output {
     /// To be sent, in order.
     pub messages: Vec<(MemberId, Message)>,
-    /// Reads whose round ended.
+    /// Reads that were confirmed or have failed.
     pub reads: Vec<ReadReady>,
     /// Followers that need entries from disk: from this index, about this many bytes. Answered
     /// by [`Raft::entries_read`](super::Raft::entries_read).
@@ -212,9 +212,9 @@ pub struct Output {
     pub snapshots: Vec<MemberId>,
     /// Chunks of a snapshot from the present leader, checked for term and sender only.
     pub chunks: Vec<(MemberId, SnapshotChunk)>,
-    /// Answers of followers to chunks: what was received, or `None` when no more of it is wanted,
-    /// because it is installed or refused.
+    /// Followers' responses to snapshot chunks: the number of bytes received, or `None` once the
+    /// snapshot is installed or rejected.
     pub chunk_answers: Vec<(MemberId, SnapshotId, Option<u64>)>,
-    /// For the operator.
+    /// Events to report to the operator.
     pub notices: Vec<Notice>,
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use crc32c::{crc32c, crc32c_append};
 use serde::{Deserialize, Serialize};
 
-/// A leader's term of office (Raft paper, 5.1). Zero is before the first.
+/// A Raft term (Raft paper, 5.1). The first term is 1.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -59,8 +59,8 @@ pub enum EntryKind {
     Empty,
     /// A command for the state machine; opaque to Raft.
     Command,
-    /// A change of the configuration; opaque to Raft but for its kind, which makes changes go one
-    /// at a time.
+    /// A configuration change. Raft ignores the payload, and uses the kind to allow only one change at
+    /// a time.
     Configuration,
 }
 
@@ -97,7 +97,7 @@ pub struct Entry {
     pub kind: EntryKind,
     /// Opaque bytes.
     pub payload: Bytes,
-    /// See the invariants.
+    /// CRC-32C of the term, index, kind and payload.
     pub checksum: u32,
 }
 
@@ -109,7 +109,7 @@ impl Entry {
         Self { term, index, kind, payload, checksum }
     }
 
-    /// Whether the entry is what its maker made.
+    /// Whether the checksum matches.
     #[must_use]
     pub fn is_intact(&self) -> bool {
         self.checksum == checksum(self.term, self.index, self.kind, &self.payload)

@@ -13,11 +13,11 @@ use super::{
 use crate::identity::MemberId;
 use crate::time::Instant;
 
-/// See the module.
+/// The state of a follower.
 ///
 /// # Invariants
-/// - `told` is not above `Common::verified`: acknowledgements name what is durable *and* the
-///   leader's.
+/// - `told`, the last acknowledged index, is at most `Common::verified`. An acknowledgement covers only
+///   entries that are durable *and* known to match the leader's.
 #[derive(Debug)]
 pub(super) struct Follower {
     leader: Option<MemberId>,
@@ -31,7 +31,7 @@ pub(super) struct Follower {
     is_refused: bool,
     /// The leader's process is known to have ended.
     is_leader_gone: bool,
-    /// It has let another candidate go first.
+    /// This member has already postponed its campaign once for another candidate.
     has_deferred: bool,
 }
 
@@ -64,15 +64,16 @@ impl Follower {
         self.forwarded.deadline().map_or(self.deadline, |expiry| expiry.min(self.deadline))
     }
 
-    /// Whether a leader was heard within the base timeout: then nobody gets a vote (thesis,
-    /// 4.2.3), lest a member that only fails to hear the leader depose it.
+    /// Whether the leader was heard within the base election timeout. If so, this member grants no
+    /// votes, so that a member cut off from a working leader cannot depose it (thesis, 4.2.3).
     pub(super) fn hears_leader(&self, state: &Common, now: Instant) -> bool {
         self.leader.is_some()
             && !self.is_leader_gone
             && now.since(self.heard_at) < state.options.election_timeout
     }
 
-    /// A valid message of this term's leader came. False if another one leads this term.
+    /// Records a valid message from the leader, and restarts the election timeout. Returns false if
+    /// another member is already known as this term's leader.
     pub(super) fn heed(&mut self, state: &mut Common, now: Instant, from: MemberId) -> bool {
         if *self.leader.get_or_insert(from) != from {
             return false;
@@ -82,13 +83,14 @@ impl Follower {
         self.deadline = state.follower_deadline(now, from);
         state.followed_in = state.term();
         if state.mark.is_some() {
-            // Its vote of this term may be lost as well: it went to nobody who could still win.
+            // This member may also have lost its vote of this term. Recording one for the elected
+            // leader keeps it from voting again.
             state.hard_state.vote.get_or_insert(from);
         }
         true
     }
 
-    /// A vote was granted: its candidate gets its time.
+    /// Restarts the election timeout after granting a vote, to give the candidate time to win.
     pub(super) fn voted(&mut self, state: &mut Common, now: Instant) {
         self.deadline = state.election_deadline(now);
     }
@@ -98,14 +100,15 @@ impl Follower {
         self.deadline = self.deadline.max(deadline);
     }
 
-    /// The same, but only once: a candidate that cannot win must not hold the others back.
+    /// Like `postpone`, but only once: a candidate that cannot win must not keep delaying the others.
     pub(super) fn defer(&mut self, deadline: Instant) {
         if !mem::replace(&mut self.has_deferred, true) {
             self.postpone(deadline);
         }
     }
 
-    /// Votes for others from now on, and campaigns at this time, unless the leader is heard again.
+    /// Treats the leader as gone until it is heard again: this member grants votes, and campaigns no
+    /// later than `deadline`.
     pub(super) fn give_up_leader(&mut self, deadline: Instant) {
         (self.is_leader_gone, self.deadline) = (true, self.deadline.min(deadline));
     }
@@ -115,7 +118,7 @@ impl Follower {
         self.deadline = self.deadline.min(deadline);
     }
 
-    /// Nothing is to be waited for: the next tick campaigns.
+    /// Expires the election timeout, so that the next tick starts a campaign.
     pub(super) fn hurry(&mut self) {
         self.deadline = Instant(0);
     }
@@ -125,7 +128,7 @@ impl Follower {
         if now < self.deadline { Next::Stay } else { Next::campaign(state) }
     }
 
-    /// What only a follower hears. `Err` tells what no correct peer says.
+    /// Handles a message as a follower. `Err` describes a protocol violation by the peer.
     pub(super) fn step(
         &mut self,
         state: &mut Common,
@@ -147,7 +150,7 @@ impl Follower {
                 self.is_refused |= index.is_none();
                 self.forwarded.answer(contexts, index, out);
             }
-            // A read that was asked of this member when it led, or by mistake.
+            // The sender takes this member for the leader, so its reads must fail.
             Message::ReadIndex { contexts, .. } => {
                 let (term, index) = (state.term(), None);
                 state.claim_term(from, Message::ReadIndexAnswer { term, contexts, index }, out);
@@ -157,7 +160,7 @@ impl Follower {
         Ok(Next::Stay)
     }
 
-    /// Entries of the leader. `Err` tells what no correct leader does.
+    /// Handles an append from the leader. `Err` describes a protocol violation.
     fn on_append(
         &mut self,
         state: &mut Common,
@@ -185,11 +188,11 @@ impl Follower {
             self.reject(state, leader, prev, out);
             return Ok(());
         }
-        // What is committed here is what the leader has there: only what is behind it counts.
+        // Committed entries already match the leader's, so only later ones are merged.
         entries.retain(|entry| entry.index > state.commit_index);
         if !entries.is_empty() && conflict.is_none() && state.is_full() {
-            // Apply or the disk is behind: as if the entries were lost. The leader tries again.
-            // What is committed up to `prev` still counts: without it apply might never catch up.
+            // Backpressure: apply or the disk lags, so drop the entries and let the leader resend them.
+            // The commit index still advances up to `prev`, or apply might never catch up.
             entries.clear();
             last = prev.index;
         }
@@ -206,7 +209,7 @@ impl Follower {
         Ok(())
     }
 
-    /// Tells where the logs may agree, skipping what cannot match.
+    /// Rejects an append, with a hint of the last index at which the logs may match.
     fn reject(&self, state: &mut Common, leader: MemberId, prev: Position, out: &mut Output) {
         let agreement = state.log.agreement(prev.index, prev.term, state.commit_index);
         let hint_index = agreement.min(prev.index.previous());
@@ -219,8 +222,10 @@ impl Follower {
         state.claim_term(leader, rejected, out);
     }
 
-    /// Acknowledges what is verified and durable. While the disk works, `partly` decides whether
-    /// a part is worth a message: when the disk has answered it is, else its answer is awaited.
+    /// Acknowledges the entries that match the leader's and are durable.
+    ///
+    /// If some matching entries are not durable yet, the acknowledgement waits for them, unless
+    /// `partly` is set and there is progress to report.
     fn answer(&mut self, state: &Common, partly: bool, out: &mut Output) {
         let Some(leader) = self.leader.filter(|_| self.owes_answer && state.term_is_durable())
         else {
@@ -235,7 +240,7 @@ impl Follower {
         out.messages.push((leader, Message::Appended { term: state.term(), match_index }));
     }
 
-    /// The disk has answered.
+    /// After a WAL write completes, acknowledges the entries or the snapshot that it made durable.
     pub(super) fn on_durable(&mut self, state: &mut Common, out: &mut Output) {
         self.answer(state, true, out);
         state.repaired();
@@ -266,7 +271,8 @@ impl Follower {
         state.claim_term(from, answer, out);
     }
 
-    /// A snapshot that brings nothing new is refused, and answered with what is there already.
+    /// Passes a snapshot chunk to the replica. An obsolete snapshot is rejected, and this member's
+    /// match index is reported instead.
     fn on_chunk(
         &mut self,
         state: &mut Common,
@@ -289,7 +295,7 @@ impl Follower {
         if state.may_campaign() { Next::Campaign(Campaign::Transfer) } else { Next::Stay }
     }
 
-    /// The connection to the leader is gone, and with it what it was asked.
+    /// Fails the forwarded reads if the lost connection was to the leader.
     pub(super) fn on_unreachable(&mut self, peer: MemberId, out: &mut Output) {
         if self.leader == Some(peer) {
             self.forwarded.fail(out);
@@ -309,7 +315,8 @@ impl Follower {
         }
         configuration.check();
         if state.log.term(at.index) == Some(at.term) {
-            // The log has it all: it is committed, and nothing needs to be replaced.
+            // The log contains the snapshot's last entry, so committing up to it is enough. Only a
+            // fenced member needs the snapshot, to replace its diverged state.
             state.verified = state.verified.max(at.index);
             state.commit(at.index);
             let heals = state.fenced_at.take().is_some();
@@ -335,7 +342,8 @@ impl Follower {
         true
     }
 
-    /// Asks the leader about reads; they fail at once if there is none.
+    /// Sends any acknowledgement that is due, and forwards reads to the leader. Reads fail at once if
+    /// there is no leader or too many are pending.
     pub(super) fn flush(&mut self, state: &mut Common, now: Instant, out: &mut Output) {
         self.answer(state, false, out);
         if state.reads.is_empty() {
@@ -354,7 +362,7 @@ impl Follower {
         }
     }
 
-    /// Another role or another term begins.
+    /// Fails the forwarded reads when the role or the term changes.
     pub(super) fn close(mut self, out: &mut Output) {
         self.forwarded.fail(out);
     }

@@ -5,7 +5,7 @@
 use super::Index;
 use crate::time::{Duration, Instant};
 
-/// See the module.
+/// The estimated append latency of one follower.
 #[derive(Debug, Default)]
 pub(super) struct Latency {
     /// The entry that is being timed, and when the timing began.
@@ -15,12 +15,12 @@ pub(super) struct Latency {
 }
 
 impl Latency {
-    /// The follower does not hold this entry yet.
+    /// Starts timing an unacknowledged entry, unless another is already being timed.
     pub(super) fn start(&mut self, index: Index, now: Instant) {
         self.timed.get_or_insert((index, now));
     }
 
-    /// The follower holds the log up to this entry.
+    /// Takes a sample if the acknowledged `index` covers the timed entry.
     pub(super) fn acknowledged(&mut self, index: Index, now: Instant) {
         if let Some((_, since)) = self.timed.take_if(|(timed, _)| *timed <= index) {
             self.measured = now.since(since).max(self.measured / 2);

@@ -1,8 +1,8 @@
 //! The member that takes proposals and replicates them (Raft paper, 5.3, 5.4).
 //!
-//! Orders go out at once, while this member's own disk still works; but it counts itself only for
-//! what its disk has confirmed. It stays the leader as long as a majority answers within one
-//! election timeout, unless its own disk stalls and another voter's does not.
+//! The leader sends appends in parallel with its own WAL write, but counts itself toward the quorum
+//! only for durable entries. It remains the leader as long as a quorum responds within one election
+//! timeout, unless its own disk stalls and another voter's does not.
 
 mod handover;
 
@@ -27,11 +27,11 @@ use crate::plant::Bug;
 use crate::time::Instant;
 use handover::{Handover, Leaving};
 
-/// See the module.
+/// The state of a leader.
 ///
 /// # Invariants
-/// - `progress` has every other member of the configuration in force, and nobody else.
-/// - Everything from `first_index` on was made in this term; it is never overwritten or removed.
+/// - `progress` tracks exactly the other members of the current configuration.
+/// - The entries from `first_index` on are of this term. The leader never overwrites or removes them.
 #[derive(Debug)]
 pub(super) struct Leader {
     progress: BTreeMap<MemberId, Progress>,
@@ -45,7 +45,7 @@ pub(super) struct Leader {
 }
 
 impl Leader {
-    /// Takes office: the first entry is an empty one, which lets everything before it commit
+    /// Becomes the leader, and appends an empty entry so that the entries of earlier terms can commit
     /// (Raft paper, 5.4.2).
     pub(super) fn start(state: &mut Common, now: Instant) -> Self {
         assert!(state.writes.holds(state.hard_state), "its own vote is durable");
@@ -76,7 +76,7 @@ impl Leader {
         self.progress.get(&member).map(|progress| progress.match_index)
     }
 
-    /// How far the logs of all followers match, if there are any.
+    /// The lowest match index of all followers, or `None` if there are none.
     pub(super) fn replicated(&self) -> Option<Index> {
         self.progress.values().map(|progress| progress.match_index).min()
     }
@@ -88,12 +88,12 @@ impl Leader {
             .is_some_and(|progress| now.since(progress.heard_at) < state.options.election_timeout)
     }
 
-    /// Whether a follower was not heard within one election timeout. Unknown ones are not missed.
+    /// Whether `member` is a known follower that was not heard within one election timeout.
     pub(super) fn misses(&self, state: &Common, now: Instant, member: MemberId) -> bool {
         self.progress.contains_key(&member) && !self.is_active(state, now, member)
     }
 
-    /// What only a leader hears. `Err` tells what no correct peer says.
+    /// Handles a message as the leader. `Err` describes a protocol violation by the peer.
     pub(super) fn step(
         &mut self,
         state: &mut Common,
@@ -130,7 +130,7 @@ impl Leader {
         Ok(Next::Stay)
     }
 
-    /// Takes a proposal.
+    /// Appends a proposal to the log, or rejects it.
     pub(super) fn propose(
         &mut self,
         state: &mut Common,
@@ -145,8 +145,8 @@ impl Leader {
         if kind == EntryKind::Configuration
             && !(is_first_applied && state.log.first_change().is_none())
         {
-            // An entry of this term must come first: else a change that an earlier leader began
-            // could be replaced by one that does not share a majority with it (thesis, 4.1, as
+            // An entry of this term must commit first. Otherwise this change could compete with an
+            // earlier leader's uncommitted change, and their quorums might not overlap (thesis, 4.1, as
             // corrected on raft-dev in July 2015).
             return Err(Refused::ChangePending);
         }
@@ -258,7 +258,8 @@ impl Leader {
         }
     }
 
-    /// The newest round that a majority has answered; the leader itself follows in every round.
+    /// The newest heartbeat round that a quorum has acknowledged. The leader's own acknowledgement is
+    /// implicit.
     fn quorum_round(&self, state: &Common) -> u64 {
         let voters = state.configuration.voters.iter();
         let rounds =
@@ -346,10 +347,11 @@ impl Leader {
         }
     }
 
-    /// Commits what a majority of voters holds durably. Only entries of this term are counted:
-    /// older ones may be held by a majority and still be replaced (Raft paper, figure 8). Behind
-    /// a change of the configuration another majority counts: commit waits there until the change
-    /// is applied.
+    /// Commits the entries that are durable on a quorum.
+    ///
+    /// Only an entry of this term is committed by counting replicas: an older one can be on a quorum
+    /// and still be overwritten (Raft paper, figure 8). The commit index stops at an unapplied
+    /// configuration change, because later entries need a quorum of the new configuration.
     pub(super) fn advance_commit(&mut self, state: &mut Common) {
         let voters = state.configuration.voters.iter();
         let held = voters.map(|voter| match self.progress.get(voter) {
@@ -375,7 +377,7 @@ impl Leader {
         self.uncommitted_bytes -= bytes;
     }
 
-    /// A configuration is in force: replicate to those in it, count with it.
+    /// Adapts replication and the commit index to a newly applied configuration.
     pub(super) fn reconfigure(&mut self, state: &mut Common) {
         let configuration = &state.configuration;
         self.progress.retain(|&member, _| configuration.contains(member));
@@ -389,7 +391,8 @@ impl Leader {
         self.advance_commit(state);
     }
 
-    /// The turn has ended.
+    /// At the end of a turn, starts a heartbeat round for new reads and replicates new entries. A
+    /// removed leader begins to step down.
     pub(super) fn flush(&mut self, state: &mut Common, now: Instant, out: &mut Output) -> Next {
         if !state.configuration.is_voter(state.id()) && self.leaving.is_none() {
             self.round += 1;
@@ -425,7 +428,7 @@ impl Leader {
             answer_reads(state, None, contexts, None, out);
         }
         if state.commit_index < self.first_index || !self.reads.want_round() {
-            // Since the configuration has changed, those that have answered may be enough.
+            // After a configuration change, the responses already received may form a quorum.
             return self.confirm_reads(state, out);
         }
         self.round += 1;
@@ -434,8 +437,8 @@ impl Leader {
         self.confirm_reads(state, out);
     }
 
-    /// Leadership has ended: its reads fail. Followers hear of it when the term is still the same;
-    /// else they notice by themselves.
+    /// Fails the pending reads when leadership ends. Followers get a response only if the term is
+    /// unchanged. Otherwise they fail their forwarded reads themselves.
     pub(super) fn close(self, state: &Common, term: Term, out: &mut Output) {
         for Ask { from, contexts } in self.reads.abandon() {
             match from {

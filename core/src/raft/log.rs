@@ -1,5 +1,5 @@
-//! The log's content: its newest entries in memory, the place where it begins, and the rule by
-//! which a leader's entries replace what conflicts with them.
+//! The Raft log: its base, its newest entries in memory (the tail), and the replacement of entries that
+//! conflict with a leader's.
 //!
 //! ```text
 //!   base            before                         last
@@ -7,27 +7,28 @@
 //!    5  6  7  8  9   10  11  12  13  14  15  16  17  18
 //! ```
 //!
-//! When the base moves on, what the tail holds before it leaves memory little by little: there may be
-//! hundreds of thousands of entries, and nothing else may wait for that.
+//! After compaction, the entries up to the new base are evicted a few at a time. There may be hundreds
+//! of thousands, and freeing them at once would stall the event loop.
 //!
-//! What is durable is not this type's business but [`Writes`](super::writes::Writes)'.
+//! [`Writes`](super::writes::Writes) tracks which entries are durable.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use super::{Entry, EntryKind, Index, Position, Term};
 
-/// What an entry takes in memory beside its payload.
+/// The memory that an entry uses in addition to its payload.
 const ENTRY_OVERHEAD_BYTES: usize = 64;
-/// Entries that nobody wants which leave memory at a time: more than come.
+/// How many unneeded entries one `evict` call frees. It is above one so that eviction outpaces new
+/// entries.
 const SURPLUS_ENTRIES: usize = 4;
 
-/// What an entry counts for in every bound on bytes.
+/// The size with which an entry counts toward byte limits.
 pub(super) fn entry_bytes(entry: &Entry) -> usize {
     entry.payload.len() + ENTRY_OVERHEAD_BYTES
 }
 
-/// See the module.
+/// The in-memory part of the Raft log.
 ///
 /// # Invariants
 /// - The tail holds `before + 1 ..= last`, without gaps.
@@ -69,12 +70,12 @@ impl Log {
         log
     }
 
-    /// The log begins behind this entry.
+    /// The position just before the log's first entry.
     pub(super) fn base(&self) -> Position {
         self.base
     }
 
-    /// Everything behind this index is in memory.
+    /// All entries after this index are in memory.
     pub(super) fn before(&self) -> Index {
         self.before
     }
@@ -116,8 +117,8 @@ impl Log {
         }
     }
 
-    /// Entries of the tail from `from` on: at least one if there is any, then more while all
-    /// together stay within `bytes_max`.
+    /// Returns the tail's entries starting at `from`, up to `bytes_max`, and their size. The first
+    /// entry is included even if it exceeds the limit.
     pub(super) fn slice(&self, from: Index, bytes_max: usize) -> (Vec<Entry>, usize) {
         let Some(place) = self.place(from).filter(|&place| place < self.tail.len()) else {
             return (Vec::new(), 0);
@@ -135,14 +136,14 @@ impl Log {
         (self.tail.range(place..place + count).cloned().collect(), bytes)
     }
 
-    /// All entries of the tail behind `index`.
+    /// All entries of the tail after `index`.
     pub(super) fn entries_behind(&self, index: Index) -> impl Iterator<Item = &Entry> {
         let place = self.place(index.next()).unwrap_or(0).min(self.tail.len());
         self.tail.range(place..)
     }
 
-    /// The last index at which a log with an entry `(index, term)` may agree with this one: the
-    /// greatest one not above `index` whose term is not above `term`. `floor` agrees surely.
+    /// The last index at which a log with the entry `(index, term)` may match this one: the highest up
+    /// to `index` whose term is at most `term`. The logs are known to match up to `floor`.
     ///
     /// It skips a whole term of conflicting entries at once (Raft paper, end of 5.3).
     pub(super) fn agreement(&self, index: Index, term: Term, floor: Index) -> Index {
@@ -156,7 +157,7 @@ impl Log {
         Index(self.before.0 + places).max(floor)
     }
 
-    /// The first place where a leader's log, as far as a message shows it, has another term.
+    /// The first index at which an append's `prev` or `entries` has a different term than this log.
     pub(super) fn first_conflict(&self, prev: Position, entries: &[Entry]) -> Option<Index> {
         let differs = |index, term| self.term(index).is_some_and(|present| present != term);
         if differs(prev.index, prev.term) {
@@ -165,7 +166,7 @@ impl Log {
         entries.iter().find(|entry| differs(entry.index, entry.term)).map(|entry| entry.index)
     }
 
-    /// Adds the entry behind the last one.
+    /// Appends an entry.
     pub(super) fn push(&mut self, entry: Entry) {
         let last = self.last();
         assert!(entry.index == last.index.next(), "the log has no gaps");
@@ -177,9 +178,10 @@ impl Log {
         self.tail.push_back(entry);
     }
 
-    /// Takes over a leader's entries, which follow an entry that is known to match. Present
-    /// entries stay unless one *conflicts*: has the same index and another term (Raft paper, 5.3).
-    /// Then it goes, with all behind it. Returns the last index that stayed, if any had to go.
+    /// Merges a leader's entries, which follow an entry that is known to match.
+    ///
+    /// An existing entry with the same index and a different term is removed, along with all later ones
+    /// (Raft paper, 5.3). If the log was truncated, returns the last index that was kept.
     pub(super) fn merge(&mut self, entries: Vec<Entry>, committed: Index) -> Option<Index> {
         let mut kept = None;
         for entry in entries {
@@ -209,15 +211,17 @@ impl Log {
         }
     }
 
-    /// Configuration entries up to here are in force.
+    /// Marks the configuration changes up to `index` as applied.
     pub(super) fn applied(&mut self, index: Index) {
         while self.changes.front().is_some_and(|&change| change <= index) {
             self.changes.pop_front();
         }
     }
 
-    /// Lets the oldest entries go, none behind `keep_behind`, until the tail fits; and some of those
-    /// that will be sent to nobody: up to the base, or up to `unwanted`.
+    /// Evicts the oldest entries until the tail fits in `bytes_max`. Entries after `keep_behind` always
+    /// stay.
+    ///
+    /// Also evicts a few entries that no follower needs: those up to the base or up to `unwanted`.
     pub(super) fn evict(&mut self, bytes_max: usize, keep_behind: Index, unwanted: Index) {
         let wanted_behind = unwanted.max(self.base.index);
         let mut surplus = SURPLUS_ENTRIES;
@@ -235,7 +239,7 @@ impl Log {
         }
     }
 
-    /// The log begins behind `base` from now on.
+    /// Advances the base. `evict` frees the compacted entries later.
     pub(super) fn compact(&mut self, base: Position) {
         assert!(base.index >= self.base.index, "the base never goes back");
         assert!(base.index <= self.last().index, "the base is an entry of the log");
@@ -243,7 +247,7 @@ impl Log {
         self.base = base;
     }
 
-    /// Nothing is left but the base: a snapshot was installed.
+    /// Discards all entries and restarts the log after `base`, when a snapshot is installed.
     pub(super) fn reset(&mut self, base: Position) {
         self.base = base;
         self.before = base.index;
@@ -286,8 +290,7 @@ mod tests {
     use super::*;
     use bytes::Bytes;
 
-    /// With each checkpoint all entries that it covers left memory in one step, which took tens of
-    /// milliseconds if they were small.
+    /// Freeing all entries of a checkpoint at once takes tens of milliseconds if there are many.
     #[test]
     fn entries_before_the_base_leave_memory_little_by_little() {
         let mut log = Log::new(Position::default(), Vec::new(), Position::default(), Index(0));

@@ -1,4 +1,4 @@
-//! One member's consensus state: the door of this module.
+//! One member's consensus state, and the methods that drive it.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -34,8 +34,8 @@ pub struct Raft {
 }
 
 impl Raft {
-    /// A member as recovery found it, a follower of nobody. A single voter campaigns at its first
-    /// tick, without waiting for its timeout.
+    /// Starts from the recovered state, as a follower without a leader. A sole voter campaigns at its
+    /// first tick, without waiting for the election timeout.
     #[must_use]
     pub fn new(options: Options, restored: Restored, now: Instant, random: Random) -> Self {
         assert!(options.inflight_messages_max > 0, "a follower gets at least one message");
@@ -49,7 +49,7 @@ impl Raft {
         Self { state, role: Role::Follower(follower) }
     }
 
-    /// A peer said this.
+    /// Handles a message from a peer.
     pub fn step(&mut self, now: Instant, from: MemberId, message: Message, out: &mut Output) {
         assert!(
             !self.state.writes.awaits_ticket(),
@@ -70,8 +70,8 @@ impl Raft {
         }
     }
 
-    /// The rule that all roles share (Raft paper, 5.1): a newer term is adopted, an older one
-    /// answered with the present one. Whether the message is to be handled.
+    /// The term check of all roles (Raft paper, 5.1): adopts a newer term, and responds to a stale
+    /// request with the current term. Returns whether to handle the message.
     fn admit(&mut self, now: Instant, from: MemberId, message: &Message, out: &mut Output) -> bool {
         let present = self.state.term();
         match message {
@@ -103,12 +103,13 @@ impl Raft {
         !message.is_from_leader() || self.heed(now, from, out)
     }
 
-    /// A term that is far ahead: its sender was cut off for ages and campaigned all the time, or this
-    /// member was; or the message is forged. Whether to adopt it like any other.
+    /// Decides whether to adopt a term that is more than `TERM_STEP_MAX` ahead. Such a gap comes from
+    /// repeated campaigns during a long partition, or from a forged message.
     ///
-    /// Who is that far ahead can follow nobody until the others are there as well. So one leap is
-    /// taken, and costs an election; but none for a member that follows, or while a leader is heard.
-    /// A leap is bounded, and so is their number: forged ones cannot use up all terms there are.
+    /// A member that is far ahead cannot follow any leader until the others reach its term, so the jump
+    /// is allowed, at the cost of an election. It is refused if the sender is an active follower, or
+    /// while this member hears a leader. Jumps are limited in size and to one per election timeout, so
+    /// that forged messages cannot exhaust the range of terms.
     fn may_leap(&mut self, now: Instant, (from, term): (MemberId, Term), out: &mut Output) -> bool {
         let patience = self.state.options.election_timeout;
         let is_first = self.state.leapt_at.is_none_or(|at| now.since(at) >= patience);
@@ -128,8 +129,8 @@ impl Raft {
         false
     }
 
-    /// Its sender lags, or was deposed and does not know: it must learn the present term, or it
-    /// may never find back (etcd-io/etcd#8501).
+    /// Responds to a stale request with the current term. Without that, a lagging member or a deposed
+    /// leader might never rejoin the cluster (etcd-io/etcd#8501).
     fn answer_older(&mut self, from: MemberId, message: &Message, out: &mut Output) {
         match message {
             Message::RequestVote { pre, .. } => {
@@ -143,7 +144,8 @@ impl Raft {
         }
     }
 
-    /// This term's leader speaks: follow it. False if that cannot be.
+    /// Accepts `from` as the leader of the current term. Returns false if the term has a different
+    /// leader.
     fn heed(&mut self, now: Instant, from: MemberId, out: &mut Output) -> bool {
         if let Role::Candidate(_) = self.role {
             self.follow(now, self.state.term(), Some(from), out);
@@ -197,12 +199,13 @@ impl Raft {
         }
     }
 
-    /// Time has passed.
+    /// Handles the timers that are due at `now`.
     pub fn tick(&mut self, now: Instant, out: &mut Output) {
         self.state.now = now;
         let is_due = self.role.patience().is_some_and(|deadline| deadline <= now);
         if is_due && !self.state.writes.holds(self.state.hard_state) {
-            // It does not campaign yet, but a silent leader is given up.
+            // No campaign starts while the term or vote is being written, but a follower still forgets
+            // its unresponsive leader.
             match self.role {
                 Role::Follower(_) => self.follow(now, self.state.term(), None, out),
                 _ => self.role.wait_for_disks(&mut self.state, now),
@@ -241,8 +244,8 @@ impl Raft {
         }
     }
 
-    /// Becomes a follower. Whoever waits for a leader goes on waiting, or is about to campaign:
-    /// only a granted vote or a valid message of a leader starts the election timeout anew.
+    /// Becomes a follower. A running election timeout carries over into a newer term, because only a
+    /// granted vote or a valid message from a leader should delay a campaign.
     pub(super) fn follow(
         &mut self,
         now: Instant,
@@ -276,7 +279,7 @@ impl Raft {
             let vote = Some(self.state.id());
             self.state.enter_term(old_term.next(), vote);
         }
-        // What is held for the old role goes before the new one makes claims of its own.
+        // Drop the old role's held messages first, or the new vote requests would be dropped too.
         self.state.claims.moved_on(self.state.term());
         let mut candidate = Candidate::start(&mut self.state, now, campaign, out);
         if let (Campaign::Pre, Role::Candidate(earlier)) = (campaign, &mut self.role) {
@@ -297,7 +300,7 @@ impl Raft {
         self.enter(Role::Leader(Box::new(leader)), self.state.term(), out);
     }
 
-    /// Puts the new role in place, ends the old one, and tells the operator.
+    /// Switches to the new role, closes the old one, and reports a change of role or leader.
     fn enter(&mut self, role: Role, old_term: Term, out: &mut Output) {
         let (old_name, old_leader) = (self.role(), self.leader());
         let term = self.state.term();
@@ -330,9 +333,10 @@ impl Raft {
         self.state.reads.push(context);
     }
 
-    /// The turn has ended: sends what was proposed, starts the read-index round, and hands over
-    /// what the log must write, if anything. The caller submits it and reports
-    /// [`Self::submitted`] before anything else.
+    /// Ends a turn: replicates new proposals, starts the `ReadIndex` round, and returns the batch to
+    /// write to the WAL, if any.
+    ///
+    /// The caller must submit the batch and call [`Self::submitted`] before any other method.
     pub fn flush(&mut self, now: Instant, out: &mut Output) -> Option<LogBatch> {
         self.state.now = now;
         let next = self.role.flush(&mut self.state, now, out);
@@ -341,12 +345,13 @@ impl Raft {
         writes.batch(now, *hard_state, log, *commit_index)
     }
 
-    /// The batch that [`Self::flush`] handed over travels under this ticket of the log lane.
+    /// Records the WAL ticket of the batch that [`Self::flush`] just returned.
     pub fn submitted(&mut self, ticket: Ticket) {
         self.state.writes.submitted(ticket);
     }
 
-    /// Everything up to this ticket is durable: releases claims, may commit.
+    /// Records that all WAL writes up to `ticket` are durable. Sends the messages that waited for them,
+    /// and may advance the commit index.
     pub fn durable(&mut self, now: Instant, ticket: Ticket, out: &mut Output) {
         self.state.now = now;
         let was_writing_vote = !self.state.writes.holds(self.state.hard_state);
@@ -359,12 +364,13 @@ impl Raft {
         self.transition(now, next, out);
     }
 
-    /// What was handed over waits for room on the disk, which has just done something else that stood before that.
+    /// Restarts the WAL stall timer: the pending batch waits for space to be allocated, and the disk
+    /// has just completed an earlier operation.
     pub fn preparing(&mut self, now: Instant) {
         self.state.writes.preparing(now);
     }
 
-    /// How far apply may go: min(committed, locally durable).
+    /// The highest index that may be applied. It is committed and durable on this member.
     #[must_use]
     pub fn applicable_index(&self) -> Index {
         self.state.applicable_index()
@@ -376,7 +382,8 @@ impl Raft {
         self.state.log.entry(index)
     }
 
-    /// Everything up to here is applied; a configuration entry comes with its result.
+    /// Records that the log is applied up to `index`. After a configuration change, the caller passes
+    /// the resulting configuration.
     pub fn applied(&mut self, index: Index, configuration: Option<Configuration>) {
         assert!(index >= self.state.applied_index, "applied never goes back");
         assert!(index <= self.state.applicable_index(), "only what may be is applied");
@@ -397,7 +404,7 @@ impl Raft {
         }
     }
 
-    /// A durable checkpoint covers the log up to here: entries below may leave, the base moves.
+    /// Advances the log's base to an entry that a durable checkpoint covers.
     pub fn compacted(&mut self, base: Position) {
         assert!(base.index <= self.state.applied_index, "a checkpoint covers what is applied");
         if base.index > self.state.log.base().index {
@@ -405,15 +412,15 @@ impl Raft {
         }
     }
 
-    /// The snapshot for this follower was received by it (`Some`), or given up.
+    /// Ends a snapshot transfer: the follower has installed it (`Some`), or it was aborted (`None`).
     pub fn snapshot_sent(&mut self, to: MemberId, installed: Option<Position>) {
         if let Role::Leader(leader) = &mut self.role {
             leader.snapshot_sent(&mut self.state, to, installed);
         }
     }
 
-    /// Follower: chunks of a snapshot have arrived, without a gap, up to `received` bytes; `None`
-    /// refuses the snapshot. Tells the leader. [`Self::install`] tells when it is installed.
+    /// Follower: acknowledges the first `received` bytes of a snapshot to the leader. `None` rejects
+    /// the snapshot. The final acknowledgement follows [`Self::install`].
     pub fn chunk_received(
         &mut self,
         to: MemberId,
@@ -426,12 +433,13 @@ impl Raft {
         }
     }
 
-    /// A snapshot is complete and durable on the bulk lane. Discards the conflicting log and takes
-    /// the snapshot's configuration; the next flush writes the reset, and the acknowledgement to
-    /// the leader waits for it. False if it is no longer wanted.
+    /// Installs a received snapshot whose file is durable. Returns false if it is no longer needed.
     ///
-    /// A candidate takes it as well, and follows again: its leader may have fallen silent just
-    /// when all had arrived, and what is committed is of use to whoever leads next.
+    /// Discards the conflicting log and adopts the snapshot's configuration. The next flush writes the
+    /// log reset, and the acknowledgement to the leader waits for that write.
+    ///
+    /// A candidate also installs it, and becomes a follower. The leader may have failed just after the
+    /// last chunk, and committed state remains valid under the next leader.
     pub fn install(
         &mut self,
         now: Instant,
@@ -448,7 +456,7 @@ impl Raft {
         }
     }
 
-    /// Leader: hands over to this voter, or to the best one.
+    /// Leader: transfers leadership to `target`, or to the best-suited voter if it is `None`.
     ///
     /// # Errors
     /// When the target is unknown, a learner, or this member does not lead.
@@ -464,10 +472,12 @@ impl Raft {
         }
     }
 
-    /// What this member made of its log is wrong, as its state behind this entry shows. Until a
-    /// snapshot is installed nothing more is applied, and one is taken that lies in front of what is
-    /// applied, even though the log has come further. The log and the vote count as ever: perhaps
-    /// nobody else can lead. But such a leader takes no proposals, and has to hand over.
+    /// Fences this member, because its state after applying entry `at` has diverged.
+    ///
+    /// Nothing more is applied until a snapshot is installed. Any snapshot beyond the applied index is
+    /// accepted, even if the log already contains its entries. The member still stores entries and
+    /// votes, and can be elected, since it may be the only member that can win. As the leader it
+    /// rejects proposals and has to transfer leadership.
     pub fn fence(&mut self, at: Index) {
         self.state.fenced_at = self.state.fenced_at.max(Some(at));
     }
@@ -485,12 +495,13 @@ impl Raft {
         self.state.is_loading = is_loading;
     }
 
-    /// It was right after all.
+    /// Lifts the fence without a snapshot, because this member's state has proved correct.
     pub fn lift_fence(&mut self) {
         self.state.fenced_at = None;
     }
 
-    /// Whether a peer reports that it has lost nothing. Only then does its own read count toward a quorum.
+    /// Records whether a peer reports that it has lost no data. Only then does its `ReadIndex` request
+    /// count toward the quorum that confirms that read.
     pub(crate) fn set_intact(&mut self, peer: MemberId, is_intact: bool) {
         match is_intact {
             true => self.state.intact_peers.insert(peer),
@@ -498,7 +509,8 @@ impl Raft {
         };
     }
 
-    /// Whether a member would accept writes as the leader. That affects no vote.
+    /// Records whether a member would accept writes as the leader. This affects the order of campaigns
+    /// and the choice of a transfer target, but no vote.
     pub(crate) fn set_fit(&mut self, member: MemberId, is_fit: bool) {
         match is_fit {
             true => self.state.unfit.remove(&member),
@@ -518,9 +530,11 @@ impl Raft {
         }
     }
 
-    /// The disk may hold less than this member once acknowledged: until its log has passed the
-    /// mark by its leader's word, it neither votes nor campaigns (`reliability.md` section 3). What
-    /// leaders have replaced is not lost.
+    /// Records that this member once acknowledged entries up to `mark`.
+    ///
+    /// If its log never reached `mark`, the disk has lost data. The member then neither votes nor
+    /// campaigns until a leader has replicated up to the mark. Entries that a leader has overwritten do
+    /// not count as lost.
     pub fn acknowledged_before(&mut self, now: Instant, mark: Position, out: &mut Output) {
         if mark > self.state.log.last().max(self.state.newest) {
             if self.state.mark.is_none() {
@@ -533,25 +547,30 @@ impl Raft {
         }
     }
 
-    /// The same when nobody can tell how much was lost: until [`Self::has_everything`].
+    /// Records a data loss of unknown extent. The member neither votes nor campaigns until
+    /// [`Self::has_everything`] is called.
     pub fn lost_everything(&mut self, now: Instant, out: &mut Output) {
         let mark = Position { term: Term(u64::MAX), index: Index(u64::MAX) };
         self.acknowledged_before(now, mark, out);
     }
 
-    /// The log is known to hold all that this member ever acknowledged and that was committed.
+    /// Lets the member vote and campaign again, once its log is known to hold every committed entry
+    /// that it ever acknowledged.
     pub fn has_everything(&mut self) {
         self.state.mark = None;
     }
 
-    /// This member was removed from the cluster. It votes on, for those who do not know yet.
+    /// Records that this member was removed. It keeps voting, because members that have not applied the
+    /// removal may need its vote.
     pub fn removed(&mut self) {
         self.state.is_removed = true;
     }
 
-    /// Whether the log on disk has come further than all that leaders ever replaced in it. Until
-    /// then the disk's old records are the only proof that nothing was lost; and none may go between
-    /// a snapshot and the log's reset, or what is left would be taken for what follows the snapshot.
+    /// Whether the durable log is at least as up to date as every entry that a leader has overwritten.
+    ///
+    /// Until then, old WAL records must be kept: they are the only proof that those entries were not
+    /// lost. They must also be kept between a snapshot's installation and the durable log reset, or
+    /// recovery would mistake the remaining records for entries that follow the snapshot.
     #[must_use]
     pub fn has_passed_replaced(&self) -> bool {
         self.last_durable().is_some_and(|durable| durable >= self.state.newest)

@@ -1,4 +1,5 @@
-//! What members say to each other to agree. Orders may overtake the disk, claims wait for it.
+//! Raft's peer messages. An *order* is sent without waiting for the WAL. A *claim* is held back until
+//! the state that it depends on is durable.
 
 use alloc::vec::Vec;
 
@@ -31,134 +32,136 @@ impl SnapshotId {
 /// A part of a snapshot; the receiver puts the parts together by offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotChunk {
-    /// Of which snapshot.
+    /// The snapshot that this chunk belongs to.
     pub snapshot: SnapshotId,
-    /// In bytes from its start.
+    /// The chunk's byte offset in the snapshot.
     pub offset: u64,
     /// The size of the whole snapshot.
     pub total: u64,
     /// CRC-32C of `bytes`.
     pub checksum: u32,
-    /// The part.
+    /// The chunk's data.
     pub bytes: Bytes,
 }
 
-/// A message between two members. `term` is the sender's; other fields say what they mean only for
-/// their own kind.
+/// A message between two members. `term` is the sender's current term, except in a pre-vote.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
     /// A candidate asks for a vote (Raft paper, 5.2; pre-vote: thesis, 9.6). A claim.
     RequestVote {
-        /// Of the election: for a pre-vote, the term that the candidate would campaign in.
+        /// The election's term. For a pre-vote, the term that the candidate would campaign in.
         term: Term,
-        /// Only asks; changes nothing at the receiver.
+        /// Whether this is a pre-vote, which changes neither the receiver's term nor its vote.
         pre: bool,
-        /// Ordered by the old leader: a live leader does not make the receiver refuse.
+        /// Whether this is a leadership transfer. If so, the receiver votes even if it hears a leader.
         transfer: bool,
-        /// The candidate's last entry.
+        /// The index of the candidate's last entry.
         last_index: Index,
-        /// And its term.
+        /// The term of the candidate's last entry.
         last_term: Term,
     },
-    /// The answer. Granting a real vote is a claim. Refused, it also answers whatever came with
-    /// an older term, so that its sender learns the present one.
+    /// The response to `RequestVote`. A claim. A rejection is also the response to other requests with
+    /// a stale term, so that their sender learns the current one.
     Vote {
         /// For a granted pre-vote the term asked about, else the sender's.
         term: Term,
         /// Answers a pre-vote.
         pre: bool,
-        /// Whether it is given.
+        /// Whether the vote is granted.
         granted: bool,
     },
     /// The leader's entries (Raft paper, 5.3). An order.
     Append {
-        /// The leader's.
+        /// The leader's term.
         term: Term,
         /// The entry before `entries`.
         prev_index: Index,
-        /// And its term.
+        /// The term of the entry at `prev_index`.
         prev_term: Term,
-        /// What the leader has committed.
+        /// The leader's commit index.
         commit_index: Index,
-        /// In order, without gaps. May be empty: then it asks where the follower is.
+        /// Consecutive entries. An empty append probes the follower's log and carries the commit index.
         entries: Vec<Entry>,
     },
     /// The follower's log matches and is durable up to here. A claim.
     Appended {
-        /// Of the append that is answered.
+        /// The term of the acknowledged append.
         term: Term,
         /// The last matching, durable index.
         match_index: Index,
     },
-    /// The follower's log lacks the entry before, or has another there.
+    /// The follower rejects an append, because its entry at `prev_index` is missing or has another
+    /// term.
     Rejected {
-        /// Of the append that is answered.
+        /// The term of the rejected append.
         term: Term,
         /// The `prev_index` that did not match.
         prev_index: Index,
         /// The last index at which the logs may agree.
         hint_index: Index,
-        /// The follower's term there.
+        /// The term of the follower's entry at `hint_index`.
         hint_term: Term,
     },
-    /// The leader lives. An order; also the round of a read-index.
+    /// The leader's heartbeat, which also confirms its leadership for `ReadIndex`. An order.
     Heartbeat {
-        /// The leader's.
+        /// The leader's term.
         term: Term,
-        /// What is committed, but not beyond the follower's known match.
+        /// The commit index, capped at the follower's match index.
         commit_index: Index,
         /// Counts the leader's rounds in this term.
         round: u64,
     },
-    /// The answer: the follower still follows in this round. Proves nothing about its log.
+    /// The response to `Heartbeat`. It confirms the leader, but says nothing about the follower's log.
     HeartbeatAnswer {
-        /// Of the heartbeat that is answered.
+        /// The heartbeat's term.
         term: Term,
-        /// See there.
+        /// The heartbeat's round.
         round: u64,
     },
     /// A follower asks for a read index.
     ReadIndex {
-        /// The follower's.
+        /// The follower's term.
         term: Term,
-        /// Comes back with the answer.
+        /// The IDs of the reads, echoed in the response.
         contexts: Vec<ReadContext>,
     },
-    /// The leader has confirmed that it leads.
+    /// The response to `ReadIndex`.
     ReadIndexAnswer {
-        /// The leader's.
+        /// The sender's term.
         term: Term,
-        /// As asked.
+        /// The IDs of the reads, copied from the request.
         contexts: Vec<ReadContext>,
-        /// What must be applied first; none if the leader cannot tell and the read must fail.
+        /// The index to apply before reading, or `None` if the reads could not be confirmed.
         index: Option<Index>,
     },
     /// A part of a snapshot. An order.
     Chunk {
-        /// The leader's.
+        /// The leader's term.
         term: Term,
-        /// The part.
+        /// The data, and its place in the snapshot.
         chunk: SnapshotChunk,
     },
-    /// How much of a snapshot has arrived. When it is all and `installed`, a claim on both lanes.
+    /// The response to `Chunk`. With `installed`, it is sent only once both the snapshot file and the
+    /// log reset are durable.
     ChunkAnswer {
-        /// Of the chunk that is answered.
+        /// The follower's term.
         term: Term,
-        /// Of which snapshot.
+        /// The snapshot being transferred.
         snapshot: SnapshotId,
         /// Bytes received without a gap; none when the snapshot is refused.
         received: Option<u64>,
-        /// It is installed: the follower's log begins behind it.
+        /// Whether the snapshot is installed, so that the follower's log starts after it.
         installed: bool,
     },
     /// Campaign now, without waiting (thesis, 3.10). An order.
     TimeoutNow {
-        /// The leader's.
+        /// The leader's term.
         term: Term,
     },
 }
 
-/// No honest term or index comes near this; below it, sums cannot overflow.
+/// The limit on received terms and indexes. No real one comes near it, and sums below it cannot
+/// overflow.
 const NUMBER_MAX: u64 = 1 << 62;
 
 impl Message {
@@ -192,12 +195,12 @@ impl Message {
         )
     }
 
-    /// Whether an election depends on it.
+    /// Whether this is a vote request or its response.
     pub(crate) fn is_of_election(&self) -> bool {
         matches!(self, Self::RequestVote { .. } | Self::Vote { .. })
     }
 
-    /// Tells apart what may wait for the disk at the same time.
+    /// The message's type as a number. `Claims` holds one message per peer and type.
     pub(super) fn kind(&self) -> u8 {
         match self {
             Self::RequestVote { .. } => 0,
@@ -216,7 +219,7 @@ impl Message {
         }
     }
 
-    /// What is wrong with the message, whoever sent it and whenever.
+    /// Checks the message without regard to any member's state. Returns the reason if it is invalid.
     pub(super) fn flaw(&self) -> Option<&'static str> {
         if self.term().0 > NUMBER_MAX || self.term() == Term(0) {
             return Some("its term is out of range");

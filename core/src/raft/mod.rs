@@ -1,4 +1,4 @@
-//! Raft: how a majority agrees on one log.
+//! Raft consensus: leader election, log replication and membership changes.
 //!
 //! Read this first; then `state`, the three roles, and `writes` with `claims`. The paper is
 //! Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm (Extended
@@ -15,15 +15,15 @@
 //! A worked example. Five members; the leader of term 3 holds entries up to 9 durably, its
 //! followers acknowledged 9, 7, 7 and 2. Sorted: 9 9 7 7 2. The third, 7, is what a majority
 //! holds, and 7 is committed if entry 7 was made in term 3. If it was made in term 2, it is not
-//! (paper, figure 8): it waits until an entry of term 3 behind it is held by a majority. This is
+//! (paper, figure 8): it waits until an entry of term 3 after it is held by a majority. This is
 //! why a leader's first act is an empty entry.
 //!
-//! # The door
+//! # The interface
 //!
-//! [`Raft`] is a value that is told what happened and says what to do; it has no clock, no socket
-//! and no disk. Its owner calls methods for what happened in a turn (messages, ticks, proposals,
-//! tickets that came back), each of which adds to an [`Output`]; at the turn's end it calls
-//! [`Raft::flush`], writes the [`LogBatch`] if there is one, and tells its ticket by
+//! [`Raft`] is a state machine without a clock, a socket or a disk. During a turn (one event-loop
+//! iteration), its owner calls a method for each event: messages, ticks, proposals and completed WAL
+//! writes. The resulting actions collect in an [`Output`]. At the end of the turn, the owner calls
+//! [`Raft::flush`], submits the [`LogBatch`] if there is one, and passes the ticket of that write to
 //! [`Raft::submitted`]. Everything in an `Output` may be carried out at once, in any order.
 //!
 //! ```text
@@ -35,34 +35,37 @@
 //!                      +-----------------------------+ -- applicable_index --> apply
 //! ```
 //!
-//! # Orders go at once, claims wait
+//! # Which messages wait for the WAL
 //!
-//! A leader's appends and heartbeats are *orders*: they leave while its own disk still works. A
-//! message that promises something about this member's disk is a *claim*, and is held here until
-//! the promise is true:
+//! A leader's appends and heartbeats are *orders*: they are sent in parallel with its own WAL write. A
+//! message that depends on this member's durable state is a *claim*, and is held back until that state
+//! is durable:
 //!
 //! | message | waits until durable |
 //! | --- | --- |
 //! | any | the term that it carries |
 //! | granted vote | term and vote, which are one record |
-//! | request for votes | the same, and the log that it boasts of |
+//! | request for votes | the same, and the log up to the last entry that it advertises |
 //! | acknowledged append | names the last durable index, so that it is true whenever it is sent |
 //! | installed snapshot | the log's reset |
 //!
-//! A leader counts itself only for what its disk has confirmed, and a candidate its own vote
-//! likewise; so a cluster of one follows the same rules. When a log is cut, what tickets in flight
-//! cover is cut with it (`writes`).
+//! A leader counts itself toward a quorum only for its durable entries, and a candidate counts its own
+//! vote only once it is durable, so a single-member cluster needs no special rules. When the log is
+//! truncated, so are the index ranges credited to the writes in flight (`writes`).
 //!
 //! # Elections
 //!
-//! Timeouts are drawn between one and two times the base, except for the first election after a leader
-//! is lost (`succession`). With pre-vote a member first asks whether
-//! it would win, which changes nothing anywhere; so a member that was cut off does not disturb the
-//! others when it returns. A member that heard its leader within the base timeout refuses everyone,
-//! unless that leader ordered the election (`leader::handover`). A leader that hears no majority
-//! for one timeout resigns. Whoever speaks in
-//! an older term is told the present one, or lagging members could block each other. A message may
-//! raise the term, but only by so much: a forged one must not use up all terms there are.
+//! Election timeouts are random between one and two times the base, except for the first election after
+//! a leader is lost (`succession`). With pre-vote, a member first asks whether it would win. That
+//! changes no term or vote, so a partitioned member does not disrupt the cluster when it returns.
+//!
+//! With `check_quorum`, a member that has heard from its leader within the base timeout grants no vote,
+//! except in a leadership transfer (`leader::handover`), and a leader that has not heard from a quorum
+//! for one timeout steps down.
+//!
+//! A request with a stale term gets a response with the current term, because lagging members could
+//! otherwise block each other. How far one message can raise the term is limited, so that forged
+//! messages cannot exhaust the range of terms.
 //!
 //! # Slow disks
 //!
@@ -73,24 +76,24 @@
 //!
 //! # Membership
 //!
-//! A [`Configuration`] comes into force when its entry is applied. Four rules make that safe, for
-//! a configuration `C1` that replaces `C0`, and then `C2`:
-//! - Changes differ by one member, so that majorities of neighbours meet; and a leader proposes
-//!   `C2` only after it has applied `C1` and an entry of its own term.
-//! - Commit does not pass an unapplied change: what is behind `C1` is counted by `C1`.
-//! - Whoever knows that a change is committed does not campaign before it has applied it. A member
-//!   that holds `C2` knows that `C1` is committed, since the append that brought `C2` said so, and
-//!   its disk remembers it: the batch that holds `C2` names that committed index. So nobody wins
-//!   by a majority of `C0` what `C2` could decide without them.
-//! - A change is applied only when a restart would know that it is committed. A member that `C1`
-//!   removes votes on until a majority of `C1` has applied it: whoever has not heard that `C1` is
-//!   committed still counts it, and may need its vote to find out.
+//! A [`Configuration`] takes effect when its entry is applied. For successive configurations `C0`, `C1`
+//! and `C2`, four rules make that safe:
+//! - Each change affects one member, so the quorums of consecutive configurations overlap. A leader
+//!   proposes `C2` only after it has applied `C1` and an entry of its own term.
+//! - A leader does not commit past an unapplied change, so entries after `C1` need a quorum of `C1`.
+//! - A member that knows a change to be committed does not campaign until it has applied it. A member
+//!   that holds `C2` knows that `C1` is committed: the append that carried `C2` said so, and the WAL
+//!   batch with `C2` stores that commit index. So a quorum of `C0` cannot elect a leader while a
+//!   disjoint quorum of `C2` commits entries.
+//! - A change is applied only once a commit index that covers it is durable. A member that `C1` removes
+//!   keeps voting until a quorum of `C1` has applied the change. Members that have not learned that
+//!   `C1` is committed still count it as a voter, and may need its vote to make progress.
 //!
-//! # Who owns what
+//! # Files
 //!
 //! | file | owns |
 //! | --- | --- |
-//! | `member`, `view` | the door; the term check that all roles share; changes of role |
+//! | `member`, `view` | the interface; the term check that all roles share; changes of role |
 //! | `role`, `follower`, `candidate`, `leader` | what each role does |
 //! | `state` | what every role keeps |
 //! | `log` | entries in memory, conflicts, the base |
@@ -99,10 +102,10 @@
 //! | `progress`, `latency`, `replication` | what followers have, and how they get the rest |
 //! | `read_index` | linearizable reads without the log |
 //! | `succession` | who campaigns first when a leader is lost |
-//! | `leader::handover` | giving leadership away |
+//! | `leader::handover` | leadership transfer |
 //!
-//! Left out: what entries mean, how snapshots are made and their chunks put together, connections,
-//! joint consensus (no API of etcd can ask for it), and leases of leadership (reads never depend
+//! Not in this module: the meaning of entries, creating and reassembling snapshots, and connections.
+//! Not implemented: joint consensus (no etcd API can request it) and leader leases (reads never depend
 //! on clocks).
 
 mod ballot;

@@ -1,22 +1,22 @@
-//! What follows when a role has handled something: each says it, and only [`Raft`](super::Raft) does it.
+//! Role transitions. A role's handler returns one, and only [`Raft`](super::Raft) carries it out.
 
 use super::state::Common;
 
 /// What kind of election it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Campaign {
-    /// Asks only.
+    /// A pre-vote, which does not increment the term.
     Pre,
-    /// For a new term.
+    /// An election in a new term.
     Real,
-    /// The same, ordered by the leader.
+    /// An election in a new term, started by the leader's `TimeoutNow`.
     Transfer,
 }
 
 /// What a handler wants to happen next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Next {
-    /// Nothing.
+    /// Keep the current role.
     Stay,
     /// Wait for a leader, in the same term.
     Follow,
@@ -29,7 +29,7 @@ pub(super) enum Next {
 }
 
 impl Next {
-    /// The election timeout is over.
+    /// The transition to make when the election timeout expires.
     pub(super) fn campaign(state: &Common) -> Self {
         match state.options.pre_vote {
             _ if !state.may_campaign() => Self::Follow,

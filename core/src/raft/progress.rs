@@ -1,4 +1,4 @@
-//! How far a follower is, and what may be sent to it.
+//! The leader's record of a follower's replication progress, and flow control.
 //!
 //! ```text
 //!             an append is rejected, the connection is lost
@@ -23,7 +23,7 @@ use crate::time::Instant;
 
 /// An unanswered probe is repeated at doubling intervals, up to so many heartbeats.
 const PROBE_BEATS_MAX: u64 = 256;
-/// The same if its entries are no longer in memory.
+/// The longest probe interval, in heartbeats, if the probe's entries must be read from disk.
 const DISK_PROBE_BEATS_MAX: u64 = 32;
 
 /// Appends in flight: the last index and the bytes of each.
@@ -33,12 +33,12 @@ pub(super) struct Window {
     bytes: usize,
 }
 
-/// See the module.
+/// A follower's replication state. The module documentation shows the transitions.
 #[derive(Debug)]
 pub(super) enum Flow {
-    /// One at a time.
+    /// One append at a time, until the match index is found.
     Probe {
-        /// One is in flight, or retrying must wait for the next heartbeat.
+        /// A probe is in flight, or the retry must wait for a heartbeat.
         paused: bool,
     },
     /// Pipelined.
@@ -47,30 +47,30 @@ pub(super) enum Flow {
     Install,
 }
 
-/// See the module.
+/// The replication progress of one follower.
 ///
 /// # Invariants
 /// - `match_index < next_index`.
-/// - `match_index` never goes back, but for a follower that has reconnected and then rejects what it
-///   had acknowledged.
+/// - `match_index` decreases only if the follower reconnects and then rejects entries that it had
+///   acknowledged.
 #[derive(Debug)]
 pub(super) struct Progress {
     /// The follower holds the log up to here, durably.
     pub(super) match_index: Index,
-    /// What is sent next.
+    /// The index of the next entry to send.
     pub(super) next_index: Index,
-    /// When anything in this term was heard from it.
+    /// When the follower's last message of this term arrived.
     pub(super) heard_at: Instant,
     /// The connection to it broke in this term, and is not up again.
     pub(super) is_disconnected: bool,
     /// The last heartbeat round that it answered.
     pub(super) round: u64,
-    /// The committed index that it was told last.
+    /// The highest commit index sent to the follower.
     pub(super) told_commit: Index,
-    /// The disk is being read for it.
+    /// A WAL read for this follower is in progress.
     pub(super) reading: bool,
-    /// An entry that a read from disk ended with, and its term: what lies behind it may be in
-    /// another file, so it is asked for on its own.
+    /// The last entry taken from a WAL read. Its term is kept so that the next read can start at the
+    /// following entry, which may be in another segment.
     pub(super) read_up_to: Option<Position>,
     /// How long it takes to store an entry.
     pub(super) latency: Latency,
@@ -87,7 +87,7 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Nothing is known of the follower but that it may have what the leader has.
+    /// Starts by probing at the end of the leader's log, since nothing is known about the follower's.
     pub(super) fn new(last: Index, now: Instant) -> Self {
         Self {
             match_index: Index(0),
@@ -145,7 +145,7 @@ impl Progress {
         }
     }
 
-    /// The follower holds the log up to `index`. Whether that is news.
+    /// Records that the follower holds the log up to `index`. Returns whether the match index advanced.
     pub(super) fn acknowledged(&mut self, index: Index, base: Index) -> bool {
         let is_news = index > self.match_index;
         self.match_index = self.match_index.max(index);
@@ -190,7 +190,7 @@ impl Progress {
         self.flow = Flow::Probe { paused: false };
     }
 
-    /// What is in flight may be lost: start over behind what is known.
+    /// Falls back to probing, because the appends in flight may be lost.
     pub(super) fn lost(&mut self) {
         if !self.is_installing() {
             self.probe(false);
@@ -222,9 +222,12 @@ impl Progress {
         self.was_sent_snapshot = true;
     }
 
-    /// A heartbeat goes out: retries what was paused. True if acknowledgements are overdue:
-    /// appends were in flight for a whole interval without any, so that they, or the answers to
-    /// them, may be lost. An empty append finds out. It also stands in for a probe that backs off.
+    /// Called at each heartbeat. Resumes a paused probe if it is due, and returns whether to send an
+    /// empty append.
+    ///
+    /// An empty append is needed if appends were in flight for a whole interval without an
+    /// acknowledgement: they or their responses may be lost. It also substitutes for a probe that is
+    /// backing off.
     pub(super) fn beat(&mut self) -> bool {
         let was_waiting = self.match_at_beat.next() < self.next_at_beat;
         let is_silent = was_waiting && self.match_at_beat == self.match_index;
@@ -242,7 +245,7 @@ impl Progress {
         }
     }
 
-    /// No empty append can stand in for the probe, so that is repeated sooner.
+    /// Shortens the back-off of a probe for which no empty append can substitute.
     pub(super) fn limit_back_off(&mut self) {
         if self.unanswered_beats.is_multiple_of(DISK_PROBE_BEATS_MAX) {
             self.flow = Flow::Probe { paused: false };
@@ -260,7 +263,7 @@ impl Progress {
         }
     }
 
-    /// A probe goes on where it is; after anything else it starts behind what is known.
+    /// Enters the probe state just after the match index. A probe in progress keeps its `next_index`.
     fn probe(&mut self, paused: bool) {
         if !self.is_probing() {
             self.next_index = self.match_index.next();

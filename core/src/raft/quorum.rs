@@ -1,4 +1,4 @@
-//! Counting: what a majority has reached, and how an election stands.
+//! Quorum arithmetic: the highest value that a quorum has reached, and vote counting.
 //!
 //! Any two majorities of one set share a member; everything that Raft promises rests on that. Of
 //! five members that hold the log up to 9, 7, 7, 4 and 2, a majority (three) holds it up to 7.
@@ -8,14 +8,14 @@ use alloc::vec::Vec;
 
 use crate::identity::MemberId;
 
-/// How an election stands.
+/// The result of an election so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tally {
     /// A majority granted its vote.
     Won,
-    /// A majority cannot be had any more.
+    /// Too many voters have refused for a quorum to be possible.
     Lost,
-    /// It depends on those who have not answered.
+    /// The result depends on the voters that have not responded.
     Open,
 }
 
@@ -32,7 +32,7 @@ pub(super) fn reached<T: Ord + Copy>(values: impl Iterator<Item = T>) -> Option<
     sorted.get(place).copied()
 }
 
-/// Counts votes; those of strangers and learners do not count.
+/// Counts the votes, ignoring those of learners and non-members.
 pub(super) fn tally(voters: &BTreeSet<MemberId>, votes: &BTreeMap<MemberId, bool>) -> Tally {
     let given = |wanted| voters.iter().filter(|voter| votes.get(voter) == Some(&wanted)).count();
     let (granted, refused) = (given(true), given(false));

@@ -1,10 +1,9 @@
 //! Linearizable reads without the log (thesis, 6.4).
 //!
-//! A read may be answered from a state that holds everything committed before the read was asked
-//! for. The leader knows the committed index, but it may have been deposed without knowing. So it
-//! notes the index, and then asks a majority, by a heartbeat *round that starts after the read was
-//! asked for*, whether it still leads. All reads of one turn share one round. A follower that forms a
-//! quorum with the leader needs no round.
+//! A read must see every entry that was committed before it arrived. The leader knows the commit index,
+//! but may have been deposed without noticing. So it records the index, and confirms its leadership
+//! with a quorum in a heartbeat *round that starts after the read arrived*. All reads of one turn share
+//! one round. A read from a follower that forms a quorum with the leader needs no round.
 //!
 //! A new leader does not know what its predecessors committed until an entry of its own term is
 //! committed; reads wait for that. When leadership ends, they fail.
@@ -16,17 +15,17 @@ use super::{Index, Output, ReadContext, ReadReady};
 use crate::identity::MemberId;
 use crate::time::{Duration, Instant};
 
-/// Rounds under way; above that, reads wait for the next.
+/// The limit on unconfirmed heartbeat rounds. At the limit, new reads wait for a later round.
 const ROUNDS_MAX: usize = 256;
-/// Reads that wait, in all; above that, they fail at once.
+/// The limit on pending reads. Further reads fail at once.
 const READS_MAX: usize = 1 << 16;
 
 /// Reads that were asked for together, by this member or a follower.
 #[derive(Debug)]
 pub(super) struct Ask {
-    /// The follower; none for this member's own.
+    /// The follower that forwarded the reads, or `None` for the leader's own.
     pub(super) from: Option<MemberId>,
-    /// As it names them.
+    /// The IDs that the requesting member gave the reads.
     pub(super) contexts: Vec<ReadContext>,
 }
 
@@ -50,7 +49,7 @@ pub(super) struct Reads {
 }
 
 impl Reads {
-    /// Takes reads; gives them back when there are too many already.
+    /// Queues reads for the next round, or returns them if too many are pending.
     pub(super) fn ask(&mut self, ask: Ask) -> Result<(), Ask> {
         if self.count + ask.contexts.len() > READS_MAX {
             return Err(ask);
@@ -76,8 +75,8 @@ impl Reads {
         self.rounds.push_back(Round { number, index, asks });
     }
 
-    /// A majority followed in this round, so it did in those before it as well: what was asked
-    /// before they started may be answered.
+    /// Removes and returns the reads of all rounds up to `number`, which a quorum has acknowledged. A
+    /// later round also confirms the earlier ones.
     pub(super) fn confirm(&mut self, number: u64) -> Vec<(Ask, Index)> {
         let mut confirmed = Vec::new();
         while self.rounds.front().is_some_and(|round| round.number <= number) {
@@ -95,7 +94,7 @@ impl Reads {
         !self.rounds.is_empty()
     }
 
-    /// Leadership has ended.
+    /// Returns all pending reads, for the caller to fail when leadership ends.
     pub(super) fn abandon(self) -> impl Iterator<Item = Ask> {
         self.rounds.into_iter().flat_map(|round| round.asks).chain(self.waiting)
     }
@@ -109,7 +108,7 @@ impl Reads {
     }
 }
 
-/// A follower's reads that its leader was asked about.
+/// The reads that a follower has forwarded to its leader, with their deadlines.
 #[derive(Debug, Default)]
 pub(super) struct Forwarded {
     until: BTreeMap<ReadContext, Instant>,
@@ -117,7 +116,7 @@ pub(super) struct Forwarded {
 }
 
 impl Forwarded {
-    /// These go to the leader; without an answer they fail when `patience` is over.
+    /// Tracks forwarded reads. They fail unless the leader responds within `patience`.
     pub(super) fn add(&mut self, contexts: &[ReadContext], now: Instant, patience: Duration) {
         let until = now + patience;
         self.until.extend(contexts.iter().map(|&context| (context, until)));
@@ -129,7 +128,8 @@ impl Forwarded {
         READS_MAX - self.until.len().min(READS_MAX)
     }
 
-    /// The leader has answered; what was not asked, or has failed meanwhile, is ignored.
+    /// Completes the reads in the leader's response, ignoring those that are unknown or have already
+    /// failed.
     pub(super) fn answer(
         &mut self,
         contexts: Vec<ReadContext>,

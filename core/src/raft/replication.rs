@@ -8,13 +8,13 @@ use super::state::Common;
 use super::{Entry, Index, Message, Output, Position, Term};
 use crate::identity::MemberId;
 
-/// Where a follower's next entries are to be had.
+/// Where the leader gets a follower's next entries.
 enum Source {
     /// In the tail; the entry before them has this term.
     Memory(Term),
     /// On disk, from this index on.
     Disk(Index),
-    /// Nowhere: they are below the log's base.
+    /// The entries are compacted, so the follower needs a snapshot.
     Snapshot,
 }
 
@@ -58,7 +58,8 @@ pub(super) fn replicate(
             }
         }
     }
-    // A heartbeat could overtake the entries in flight. An empty append follows them.
+    // Send the new commit index in an empty append, which stays in order with the entries in flight. A
+    // heartbeat could overtake them.
     let sent = progress.next_index.previous();
     let committed = state.commit_index.min(sent);
     if committed > progress.match_index.max(progress.told_commit)
@@ -75,7 +76,7 @@ pub(super) fn replicate(
     }
 }
 
-/// Tells a follower that the leader lives, and what is committed of that which it holds.
+/// Sends a heartbeat, with the commit index capped at the follower's match index.
 pub(super) fn heartbeat(
     state: &Common,
     to: MemberId,
@@ -88,8 +89,8 @@ pub(super) fn heartbeat(
     state.order(to, Message::Heartbeat { term: state.term(), commit_index, round }, out);
 }
 
-/// Entries came from the disk. Only committed ones are taken: nothing else on disk is sure to
-/// be in the log still.
+/// Sends entries that were read from the WAL. Only committed ones are used, because the others may have
+/// been overwritten in the log since.
 pub(super) fn entries_read(
     state: &Common,
     to: MemberId,

@@ -12,7 +12,7 @@ use super::{Index, Message, Output, RoleName, Term};
 use crate::identity::MemberId;
 use crate::time::Instant;
 
-/// See the module.
+/// The member's current role, with that role's state.
 #[derive(Debug)]
 pub(super) enum Role {
     Follower(Follower),
@@ -39,7 +39,7 @@ impl Role {
         }
     }
 
-    /// Whether a leader lives as far as this member can tell, so that nobody gets its vote.
+    /// Whether this member considers a leader alive, and so refuses votes.
     pub(super) fn hears_leader(&self, state: &Common, now: Instant) -> bool {
         match self {
             _ if !state.options.check_quorum => false,
@@ -49,8 +49,10 @@ impl Role {
         }
     }
 
-    /// Whether a member that claims to be far ahead may be. Whoever is, cannot follow: a leader
-    /// believes it of those whom it misses, the others only while they hear no leader.
+    /// Whether it is plausible that the term of `from` is far ahead.
+    ///
+    /// Such a member cannot be following the current leader. So a leader believes only a follower that
+    /// has stopped responding, and other members believe a peer only while they hear no leader.
     pub(super) fn believes(&self, state: &Common, now: Instant, from: MemberId) -> bool {
         match self {
             Self::Leader(leader) => leader.misses(state, now, from),
@@ -58,7 +60,7 @@ impl Role {
         }
     }
 
-    /// When whoever waits for a leader gives up waiting; a leader does not wait.
+    /// When the election timeout expires, or `None` for a leader.
     pub(super) fn patience(&self) -> Option<Instant> {
         match self {
             Self::Follower(follower) => Some(follower.election_deadline()),
@@ -87,7 +89,7 @@ impl Role {
         }
     }
 
-    /// A message of the present term; `Err` tells what no correct peer sends.
+    /// Handles a message that passed the term check. `Err` describes a protocol violation by the peer.
     pub(super) fn step(
         &mut self,
         state: &mut Common,
@@ -111,7 +113,7 @@ impl Role {
         }
     }
 
-    /// The turn has ended.
+    /// Does the work that the role batches until the end of a turn.
     pub(super) fn flush(&mut self, state: &mut Common, now: Instant, out: &mut Output) -> Next {
         match self {
             Self::Follower(follower) => {
@@ -126,7 +128,7 @@ impl Role {
         }
     }
 
-    /// The disk has answered.
+    /// Handles the completion of a WAL write.
     pub(super) fn on_durable(&mut self, state: &mut Common, out: &mut Output) -> Next {
         match self {
             Self::Follower(follower) => {
@@ -141,7 +143,7 @@ impl Role {
         }
     }
 
-    /// A configuration is in force.
+    /// Handles a newly applied configuration.
     pub(super) fn on_configuration(&mut self, state: &mut Common) {
         match self {
             Self::Leader(leader) => leader.reconfigure(state),
@@ -152,7 +154,7 @@ impl Role {
         }
     }
 
-    /// Another role, or the same in another term, has taken over; `term` was this one's.
+    /// Fails the pending reads of a role that was replaced. `term` is the term in which it was active.
     pub(super) fn close(self, state: &Common, term: Term, out: &mut Output) {
         match self {
             Self::Follower(follower) => follower.close(out),
@@ -170,7 +172,7 @@ impl Role {
         }
     }
 
-    /// How far the logs of all followers match, if this member leads any.
+    /// The lowest match index of all followers, if this member is a leader with followers.
     pub(super) fn replicated(&self) -> Option<Index> {
         match self {
             Self::Leader(leader) => leader.replicated(),

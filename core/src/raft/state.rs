@@ -15,16 +15,16 @@ use crate::plant::Bug;
 use crate::random::Random;
 use crate::time::{Duration, Instant};
 
-/// The reserve of replicated entries is this fraction of the largest tail: see [`Common::evict`].
+/// `tail_bytes_max` divided by this is the reserve of fully replicated entries: see [`Common::evict`].
 const RESERVE_PART: usize = 16;
 /// Elections allow for a WAL write of at most this many election timeouts.
 const SYNC_TIMEOUTS_MAX: u32 = 10;
 
-/// See the module.
+/// The state that all roles share.
 ///
 /// # Invariants
-/// - `applied_index <= commit_index <=` the log's last index. Neither goes back, nor does the term.
-/// - What leaves in a message is durable where the message promises it.
+/// - `applied_index <= commit_index <=` the log's last index. Neither decreases, nor does the term.
+/// - A message is sent only once the state that it depends on is durable.
 #[derive(Debug)]
 pub(super) struct Common {
     pub(super) options: Options,
@@ -36,20 +36,24 @@ pub(super) struct Common {
     pub(super) commit_index: Index,
     pub(super) applied_index: Index,
     pub(super) configuration: Configuration,
-    /// Up to here the log is that of the present term's leader. Nothing beyond it is acknowledged
-    /// or, on the leader's word, committed.
+    /// The log is known to match the current leader's up to this index. A follower neither acknowledges
+    /// nor commits entries beyond it.
     pub(super) verified: Index,
-    /// What this member once acknowledged and may have lost since.
+    /// The last entry that this member acknowledged, if it may have lost it. While this is set, the
+    /// member neither votes nor campaigns.
     pub(super) mark: Option<Position>,
-    /// The newest entry that the log ever held. What is missing up to it was replaced by leaders,
-    /// and not lost by the disk: entries reach the disk in the order in which they are
-    /// acknowledged, so who ever held this one held everything acknowledged before it.
+    /// The most up-to-date entry that the log held before any truncation.
+    ///
+    /// Entries missing up to it were overwritten by a leader, not lost by the disk. Entries become
+    /// durable in the order in which they are acknowledged, so a disk that held this one also held all
+    /// that were acknowledged earlier.
     pub(super) newest: Position,
-    /// What was made of the log up to here is wrong: see [`Raft::fence`](super::Raft::fence).
+    /// The index at which this member's state was found to diverge: see
+    /// [`Raft::fence`](super::Raft::fence).
     pub(super) fenced_at: Option<Index>,
     /// See [`Raft::set_loading`](super::Raft::set_loading).
     pub(super) is_loading: bool,
-    /// When the term last rose by more than any message may raise it.
+    /// When this member last let the term jump by more than `TERM_STEP_MAX`.
     pub(super) leapt_at: Option<Instant>,
     /// See [`Raft::campaign_only_after`](super::Raft::campaign_only_after).
     pub(super) campaigns_after: Option<Term>,
@@ -61,7 +65,7 @@ pub(super) struct Common {
     pub(super) intact_peers: BTreeSet<MemberId>,
     /// The members that would refuse writes as the leader, perhaps this one too. They are chosen last.
     pub(super) unfit: BTreeSet<MemberId>,
-    /// The newest time that was told.
+    /// The latest time that the caller has passed in.
     pub(super) now: Instant,
     /// Reads asked for since the last flush.
     pub(super) reads: Vec<ReadContext>,
@@ -109,17 +113,18 @@ impl Common {
         self.hard_state.term
     }
 
-    /// A new term begins: its leader, whoever that will be, has shown nothing of its log yet. But
-    /// what is committed is in it (leader completeness).
+    /// Enters a new term. Only committed entries are known to match the log of its leader (leader
+    /// completeness).
     pub(super) fn enter_term(&mut self, term: Term, vote: Option<MemberId>) {
         assert!(term > self.hard_state.term, "terms never go back");
         self.hard_state = HardState { term, vote };
         self.verified = self.commit_index;
     }
 
-    /// A fresh election timeout: more than the base, at most twice of it, so that members that
-    /// lose their leader together seldom campaign together (Raft paper, 5.2). Whoever could lead only
-    /// to hand over lets the others go first.
+    /// A random election timeout, normally between one and two times the base, which makes split votes
+    /// rare (Raft paper, 5.2).
+    ///
+    /// A fenced member waits longer, because as the leader it could only transfer leadership.
     pub(super) fn election_timeout(&mut self) -> Duration {
         let base = self.options.election_timeout;
         // Without pre-vote, a campaign is invisible until its term is durable. Members whose timeouts
@@ -139,8 +144,8 @@ impl Common {
 
     /// Whether this member may ask for votes at all.
     ///
-    /// Not while a committed change of the configuration waits to be applied: it would count the
-    /// wrong majority (etcd-io/etcd#7280). Not while its log may lack what it acknowledged.
+    /// It may not while a committed configuration change is unapplied, because it would count the wrong
+    /// quorum (etcd-io/etcd#7280), nor while its log may lack entries that it acknowledged.
     pub(super) fn may_campaign(&self) -> bool {
         let waits = self.log.first_change().is_some_and(|change| change <= self.commit_index);
         let is_early = self.campaigns_after.is_some_and(|term| self.log.last().term <= term);
@@ -151,20 +156,20 @@ impl Common {
             && !self.is_loading
     }
 
-    /// An order: sent at once. It carries a term, which must be durable even so.
+    /// Sends a leader's message without waiting for the WAL. The term must already be durable.
     pub(super) fn order(&self, to: MemberId, message: Message, out: &mut Output) {
         assert!(self.writes.holds_term(self.term()), "a leader's term is durable");
         assert!(message.term() == self.term(), "an order is given in the present term");
         out.messages.push((to, message));
     }
 
-    /// A claim of nothing but the present term.
+    /// Sends a message once the current term is durable.
     pub(super) fn claim_term(&mut self, to: MemberId, message: Message, out: &mut Output) {
         let hard_state = HardState { term: self.term(), vote: None };
         self.claim(to, message, Needs { hard_state, index: Index(0) }, out);
     }
 
-    /// Tells a leader how much of a snapshot is here; `None` refuses it, or what is left of it.
+    /// Reports to the leader how many bytes of a snapshot have arrived. `None` rejects the snapshot.
     pub(super) fn answer_chunk(
         &mut self,
         to: MemberId,
@@ -177,21 +182,24 @@ impl Common {
         self.claim_term(to, answer, out);
     }
 
-    /// A claim.
+    /// Sends a message once the state in `needs` is durable.
     pub(super) fn claim(&mut self, to: MemberId, message: Message, needs: Needs, out: &mut Output) {
         assert!(needs.hard_state.term == self.term(), "a claim is made in the present term");
         self.claims.make(to, message, needs, &self.writes, out);
     }
 
-    /// Everything up to here is committed; what was known before stays known.
+    /// Raises the commit index to `index`. It never decreases.
     pub(super) fn commit(&mut self, index: Index) {
         assert!(index <= self.log.last().index, "what is committed is in the log");
         self.commit_index = self.commit_index.max(index);
     }
 
-    /// How far apply may go: what is committed *and* durable here, so that a restart never shows
-    /// an older state. And not past a change of the configuration before a restart would know that
-    /// it is committed: others rely on whoever has applied it, and the removed one goes.
+    /// The highest index that may be applied. It is committed *and* durable here, so that a restart
+    /// never exposes an older state.
+    ///
+    /// A configuration change also waits until a commit index that covers it is durable. A removed
+    /// member exits once enough members have applied its removal, so they must not forget it in a
+    /// restart.
     pub(super) fn applicable_index(&self) -> Index {
         if self.fenced_at.is_some() || self.is_loading {
             return self.applied_index;
@@ -207,13 +215,13 @@ impl Common {
 
     /// Whether a candidate whose log ends with this entry is up to date.
     ///
-    /// A removed member's log counts as far as it is committed: no majority ever needed it for what
-    /// lies behind its removal. So whoever has not heard yet that the removal is committed can have
-    /// its vote, and finish it.
+    /// A removed member compares only up to its commit index, since no quorum relied on it for entries
+    /// after its removal. So a candidate that does not know yet that the removal is committed can get
+    /// its vote, and complete the removal.
     ///
-    /// The term is that of the last entry all the same. What is committed may be older than the entry by
-    /// which it became so, which lies behind it; and a candidate may have something else in its place,
-    /// of a term between the two.
+    /// The comparison still uses the term of the last entry. An entry may have been committed through a
+    /// later entry of a newer term, and a candidate may hold a conflicting entry of a term between the
+    /// two.
     ///
     /// An older term suffices if this log has the candidate's last entry, because the two logs are then equal
     /// up to it. A leader can crash after it has sent an entry, and before it has synced it.
@@ -226,13 +234,15 @@ impl Common {
             || theirs.index >= self.commit_index && self.log.term(theirs.index) == Some(theirs.term)
     }
 
-    /// A snapshot brings something new only if it reaches further than this.
+    /// A snapshot is useful only if its index is above this one.
     pub(super) fn snapshot_floor(&self) -> Index {
         if self.fenced_at.is_some() { self.applied_index } else { self.commit_index }
     }
 
-    /// Whether no more entries are taken until apply has caught up. What is *not* committed never
-    /// counts: it may need more entries to become so, and its leader bounds it.
+    /// Whether a follower must drop new entries until apply catches up.
+    ///
+    /// This is never so when all committed entries are applied: the uncommitted ones may need further
+    /// entries to commit, and the leader limits their size.
     pub(super) fn is_full(&mut self) -> bool {
         self.evict(self.applied_index);
         let bytes_max = match self.is_loading {
@@ -242,8 +252,8 @@ impl Common {
         self.applied_index < self.commit_index && self.log.tail_bytes() > bytes_max
     }
 
-    /// Lets applied entries leave memory once the tail is too large, or nobody is there to want
-    /// them: whoever joins then is served from the disk.
+    /// Evicts applied entries from memory if the tail is too large or the cluster has no other member.
+    /// A member that joins later is served from disk.
     ///
     /// No follower needs the entries up to `replicated` from this member. Only a small reserve of them
     /// is kept, for the followers that lag when this member becomes the leader.
@@ -256,8 +266,8 @@ impl Common {
         self.log.evict(self.options.tail_bytes_max, keep_behind, unwanted);
     }
 
-    /// The repair mark is passed when the log holds, durably and as its leader has it, an entry
-    /// at least as up to date. Everything committed up to the mark is then below that entry.
+    /// Clears `mark` once the log holds a durable entry that matches the leader's and is at least as up
+    /// to date. The log then contains every committed entry up to the mark.
     pub(super) fn repaired(&mut self) {
         let index = self.verified.min(self.writes.durable_index());
         if let Some(term) = self.log.term(index)
@@ -267,12 +277,12 @@ impl Common {
         }
     }
 
-    /// Leaders have removed entries, or are about to: remembers what was there.
+    /// Records the last entry in `newest`. Must be called before the log is truncated or reset.
     pub(super) fn remember_last(&mut self) {
         self.newest = self.newest.max(self.log.last());
     }
 
-    /// Whether anything at all may be sent that carries the present term.
+    /// Whether the current term is durable. No message may carry it before that.
     pub(super) fn term_is_durable(&self) -> bool {
         self.writes.holds_term(self.term())
     }
@@ -288,7 +298,7 @@ impl Common {
         self.claims.check(self.term(), &self.writes);
     }
 
-    /// The randomised time at which an unheard leader is given up.
+    /// When a random election timeout that starts at `now` expires.
     pub(super) fn election_deadline(&mut self, now: Instant) -> Instant {
         now + self.election_timeout()
     }

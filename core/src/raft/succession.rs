@@ -22,8 +22,8 @@ impl Common {
         self.options.pre_vote && self.options.check_quorum && self.fenced_at.is_none()
     }
 
-    /// One `step` for each voter whose turn comes before this member's. One that would refuse writes
-    /// lets all others go first.
+    /// This member's campaign delay: one `step` for each voter with a lower ID, except the lost leader.
+    /// A member that would refuse writes lets all others go first.
     fn turn(&self, leader: MemberId, step: Duration) -> Duration {
         let before = self.configuration.voters.range(..self.id()).filter(|it| **it != leader);
         let preferred =
@@ -36,7 +36,7 @@ impl Common {
         if !self.campaigns_in_order() {
             return self.election_deadline(now);
         }
-        // The first step is for the others, which refuse until their own timeout has passed.
+        // The extra step lets the other followers' base timeouts expire. They refuse votes until then.
         let (base, step) = (self.options.election_timeout, self.options.election_timeout / 16);
         now + base + (step + self.turn(leader, step)).min(base)
     }
@@ -94,7 +94,7 @@ impl Raft {
             Role::Candidate(candidate) if request.last < own => candidate.hurry(),
             Role::Candidate(candidate) if request.last > own || from < state.id() => {
                 candidate.withdraw();
-                // Only once, because the other one may be unable to win.
+                // Withdraw only once, because the other candidate may be unable to win.
                 self.state.followed_in = Term(0);
             }
             Role::Candidate(_) | Role::Leader(_) => {}

@@ -1,4 +1,4 @@
-//! What a member shows of its consensus state. Nothing here changes it.
+//! Read-only accessors for a member's consensus state.
 
 use super::quorum::majority;
 use super::role::Role;
@@ -76,7 +76,7 @@ impl Raft {
             && self.state.applied_index == self.state.commit_index
     }
 
-    /// Leader: the voter to which it is handing over.
+    /// Leader: the target of the leadership transfer in progress.
     pub(crate) fn transfer_target(&self) -> Option<MemberId> {
         match &self.role {
             Role::Leader(leader) => leader.transfer_target(),
@@ -84,37 +84,38 @@ impl Raft {
         }
     }
 
-    /// What is known to be committed.
+    /// The highest index known to be committed.
     #[must_use]
     pub fn commit_index(&self) -> Index {
         self.state.commit_index
     }
 
-    /// Where this member's state showed itself to be wrong, if it did: it is not to be read.
+    /// The index at which this member's state was found to diverge, if any. A fenced state must not be
+    /// read.
     #[must_use]
     pub fn fenced_at(&self) -> Option<Index> {
         self.state.fenced_at
     }
 
-    /// Whether the configuration is about to change: an entry of the log says so that is not applied.
+    /// Whether the log holds an unapplied configuration change.
     #[must_use]
     pub fn is_changing(&self) -> bool {
         self.state.log.first_change().is_some()
     }
 
-    /// A snapshot is of use here only if it reaches further than this.
+    /// A snapshot is useful to this member only if its index is above this one.
     #[must_use]
     pub fn snapshot_floor(&self) -> Index {
         self.state.snapshot_floor()
     }
 
-    /// The entry that the log begins behind: covered by a checkpoint, or (0, 0).
+    /// The entry before the log's first: one that a checkpoint covers, or (0, 0).
     #[must_use]
     pub fn base(&self) -> Position {
         self.state.log.base()
     }
 
-    /// The entry that the in-memory tail begins behind, if its term is known.
+    /// The entry just before the in-memory tail, if its term is known.
     #[must_use]
     pub fn tail_base(&self) -> Option<Position> {
         let index = self.state.log.before();

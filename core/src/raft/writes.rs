@@ -1,9 +1,9 @@
-//! What was handed to the disk, and what the disk has answered.
+//! Tracks which Raft state was submitted to the WAL, and which is durable.
 //!
-//! Each batch travels under a ticket. When the ticket comes back, everything that the batch
-//! *still* covers is durable. "Still" is the point: if a new leader's entries cut the log while an
-//! older batch is in flight, that batch's ticket is cut as well. Otherwise its answer could be
-//! taken for the new entries at the same indexes (etcd-io/raft calls this the ABA problem).
+//! A ticket identifies each batch. When its write completes, the entries that the batch *still* covers
+//! are durable. If a new leader truncates the log while a batch is in flight, the batch's range is
+//! truncated too. Otherwise its completion would mark the new entries at the same indexes as durable
+//! (etcd-io/raft calls this the ABA problem).
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -22,10 +22,10 @@ struct Write {
     commit_index: Index,
 }
 
-/// See the module.
+/// The submitted (`handed`) state, the durable state, and the batches in flight.
 ///
 /// # Invariants
-/// - Tickets in flight ascend; so do the indexes that they cover, up to cuts.
+/// - The tickets in flight ascend. So do the indexes that they cover, apart from truncation.
 /// - `durable_index <= handed_index <=` the log's last index.
 #[derive(Debug)]
 pub(super) struct Writes {
@@ -65,12 +65,12 @@ impl Writes {
         self.durable_index
     }
 
-    /// A restart would find that this much is committed.
+    /// The commit index that a restart would recover.
     pub(super) fn durable_commit(&self) -> Index {
         self.durable_commit
     }
 
-    /// Whether a restart could not fall behind this term.
+    /// Whether the durable term is at least `term`.
     pub(super) fn holds_term(&self, term: Term) -> bool {
         self.durable.term >= term
     }
@@ -85,20 +85,20 @@ impl Writes {
         self.unnamed.is_some()
     }
 
-    /// How long something has been with the disk without any answer from it.
+    /// How long pending writes have waited without any progress from the disk.
     pub(super) fn stalled_for(&self, now: Instant) -> Duration {
         self.waiting_since.map_or(Duration::ZERO, |since| now.since(since))
     }
 
-    /// How long the disk took for its latest answer.
+    /// How long the last completed write took.
     pub(super) fn sync_time(&self) -> Duration {
         self.sync_time
     }
 
-    /// What must be written now, if anything.
+    /// The next batch to write, if any.
     ///
-    /// The committed index is advice, and never a reason to write, but for one case: when a
-    /// change of the configuration is known to be committed, a restart must not forget it.
+    /// A new commit index alone causes no write, unless it commits a configuration change. A restart
+    /// must not forget that such a change is committed.
     pub(super) fn batch(
         &mut self,
         now: Instant,
@@ -126,7 +126,7 @@ impl Writes {
         Some(LogBatch { hard_state: changed, reset, entries, commit_index })
     }
 
-    /// The batch just handed over travels under this ticket.
+    /// Records the ticket of the batch that `batch` just returned.
     pub(super) fn submitted(&mut self, ticket: Ticket) {
         let write = self.unnamed.take().expect("a ticket names the batch just handed over");
         assert!(self.in_flight.back().is_none_or(|last| last.ticket < ticket), "tickets grow");
@@ -146,12 +146,14 @@ impl Writes {
         self.waiting_since = if self.in_flight.is_empty() { None } else { Some(now) };
     }
 
-    /// The disk still prepares the room that the oldest batch in flight waits for: it is slow, not silent.
+    /// Restarts the stall timer, because the disk is making progress on allocating space for the oldest
+    /// batch.
     pub(super) fn preparing(&mut self, now: Instant) {
         self.waiting_since = self.waiting_since.map(|since| since.max(now));
     }
 
-    /// The log was cut: it ends at `last` now, before anything new is added.
+    /// Records that the log was truncated after `last`. Writes in flight no longer count for later
+    /// indexes.
     pub(super) fn truncated(&mut self, last: Index) {
         assert!(self.unnamed.is_none(), "the log is not cut while a batch has no ticket");
         self.handed_index = self.handed_index.min(last);

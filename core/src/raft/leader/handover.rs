@@ -1,8 +1,8 @@
-//! Handing leadership over (thesis, 3.10).
+//! Leadership transfer (thesis, 3.10).
 //!
-//! The leader stops taking proposals, waits until the target holds its whole log, and orders it to
-//! campaign at once; the others grant such a campaign their votes although their leader lives. It
-//! is over after one election timeout in any case, and proposals are taken again.
+//! The leader stops accepting proposals, waits until the target holds its whole log, and sends it
+//! `TimeoutNow`. The other members vote in that election even though they still hear the leader. After
+//! one election timeout the transfer is aborted, and proposals are accepted again.
 
 use super::Leader;
 use crate::identity::MemberId;
@@ -13,14 +13,14 @@ use crate::raft::state::Common;
 use crate::raft::{Message, Output, Refused};
 use crate::time::Instant;
 
-/// A handover under way.
+/// A leadership transfer in progress.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Handover {
-    /// To whom.
+    /// The voter that is to become the leader.
     pub(super) target: MemberId,
-    /// When it has failed.
+    /// When the transfer is aborted.
     pub(super) deadline: Instant,
-    /// Whether the target was ordered to campaign.
+    /// Whether `TimeoutNow` was sent to the target.
     pub(super) is_ordered: bool,
 }
 
@@ -30,9 +30,9 @@ pub(super) struct Handover {
 /// that it is committed, and wait for the removed member's vote for good (etcd-io/etcd#10563).
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Leaving {
-    /// A majority's answer to this heartbeat round means that they know.
+    /// A quorum's response to this heartbeat round shows that it knows the removal is committed.
     pub(super) round: u64,
-    /// When it leaves in any case.
+    /// When the leader steps down even without that response.
     pub(super) deadline: Instant,
 }
 
@@ -65,7 +65,8 @@ impl Leader {
         self.handover.map(|handover| handover.target)
     }
 
-    /// The voter that was heard of late and holds most; one that is still connected and fit, if any is.
+    /// The best transfer target among the active voters. In order of priority, it is connected, would
+    /// accept writes, has the highest match index, and was sent no snapshot.
     fn best(&self, state: &Common, now: Instant) -> Option<MemberId> {
         let voters = self.progress.iter().filter(|&(&member, _)| {
             state.configuration.is_voter(member) && self.is_active(state, now, member)
