@@ -1,9 +1,9 @@
 //! Finds the oldest segments that a checkpoint covers, from their headers alone.
 //!
-//! A member that dies while it verifies a new checkpoint leaves as much covered WAL as it has data.
-//! Nothing in those segments is used again, and the first cut removes them. Without them the log is
-//! what a cut would have left, and is checked as such. A header that is in doubt ends the search, so
-//! that recovery reads its segment and reports the damage.
+//! A member that crashes while it verifies a new checkpoint leaves about as much covered WAL as it has
+//! data. Those segments are never needed again, so recovery skips them and the next `Wal::cut` removes
+//! them. The remaining log is validated as if they were already removed. An invalid header ends the
+//! search, so that recovery reads its segment and reports the damage.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;

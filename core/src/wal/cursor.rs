@@ -1,4 +1,4 @@
-//! A place in a segment that is being read, and the piece of the file around it.
+//! A buffered read position in a WAL segment.
 
 #![deny(clippy::indexing_slicing, clippy::expect_used, clippy::panic)]
 #![deny(clippy::arithmetic_side_effects, clippy::as_conversions)]
@@ -8,19 +8,19 @@ use bytes::Bytes;
 use super::record::wide;
 use crate::disk::{DiskRead, File};
 
-/// How much is read at once, in bytes; entries share its memory.
+/// The usual size of one read. Decoded entries share the read buffer.
 const READ_BYTES: u64 = 4 << 20;
 
-/// What is read at the moment.
+/// The part of the segment that is being read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
     Header,
     Records,
-    /// Only what the rest promises is of interest.
+    /// Scanning for intact record headers, without following the checksum chain.
     Search,
 }
 
-/// A place in a segment.
+/// An offset in a segment, and the buffered part of the file (`piece`).
 #[derive(Debug)]
 pub(super) struct Cursor {
     pub(super) segment: u64,
@@ -29,7 +29,7 @@ pub(super) struct Cursor {
     pub(super) phase: Phase,
     piece: Bytes,
     piece_offset: u64,
-    /// How many bytes were asked for and have not come.
+    /// The length of the outstanding read.
     asked: Option<u64>,
 }
 
@@ -48,7 +48,8 @@ impl Cursor {
         }
     }
 
-    /// The bytes of the read that was asked for, if one was. False if they are not what was.
+    /// Takes the result of the outstanding read, if any. Returns false if it is missing, unexpected or
+    /// of the wrong length.
     pub(super) fn give(&mut self, bytes: Option<Bytes>) -> bool {
         match (self.asked.take(), bytes) {
             (None, None) => true,
@@ -60,13 +61,13 @@ impl Cursor {
         }
     }
 
-    /// How many bytes of the file lie at and behind the place.
+    /// The number of bytes from the cursor to the end of the file.
     pub(super) fn left(&self) -> u64 {
         self.length.saturating_sub(self.offset)
     }
 
-    /// What is in memory from the place on, if it is at least `least` bytes; else the read that
-    /// makes it so. The file must have that many left.
+    /// The buffered bytes from the cursor on, if there are at least `least`. Otherwise returns the read
+    /// that fetches them. The file must have that many bytes left.
     pub(super) fn window(&self, least: u64) -> Result<Bytes, DiskRead> {
         let skipped =
             self.offset.checked_sub(self.piece_offset).and_then(|n| usize::try_from(n).ok());
@@ -82,14 +83,14 @@ impl Cursor {
         }
     }
 
-    /// That read is going to be made.
+    /// Records `read` as outstanding, and drops the buffer.
     pub(super) fn ask(&mut self, read: DiskRead) {
         self.piece = Bytes::new();
         self.piece_offset = read.offset;
         self.asked = Some(read.length);
     }
 
-    /// The place moves on.
+    /// Moves the cursor forward.
     pub(super) fn advance(&mut self, bytes: u64) {
         self.offset = self.offset.saturating_add(bytes);
     }

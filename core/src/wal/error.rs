@@ -4,7 +4,7 @@ use core::fmt;
 
 use crate::disk::File;
 
-/// Reasons for which the segment that shows them is not to blame.
+/// These two reasons point to a missing file, so their message does not call the segment corrupt.
 pub(super) const RESET_WITHOUT_SNAPSHOT: &str = "the log was reset to a snapshot that is missing";
 pub(super) const GAP_AFTER_SNAPSHOT: &str =
     "there is a gap between the newest snapshot and the log";
@@ -15,18 +15,18 @@ pub enum RecoveryError {
     /// There is no segment, though a checkpoint exists: term and vote are lost, so the member
     /// might vote twice. It must be removed from the cluster and added as a new one.
     NoLog,
-    /// A file does not hold what it must, and it is not a torn tail.
+    /// A file is damaged in a way that a torn write at the end of the log cannot explain.
     Corrupt {
-        /// Which.
+        /// The damaged file.
         file: File,
-        /// In bytes from its start.
+        /// The byte offset of the damage.
         offset: u64,
-        /// The rule that is broken, in a few words.
+        /// The check that failed.
         reason: &'static str,
     },
     /// The file was written by a later version of Quorra.
     Version(File),
-    /// The file could not be read, or not to the end that was listed.
+    /// The file could not be read, or is shorter than its listed size.
     Unreadable(File),
 }
 

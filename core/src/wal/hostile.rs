@@ -1,4 +1,4 @@
-//! Recovery of arbitrary bytes, for the fuzzer and for properties.
+//! Runs recovery on arbitrary bytes, for the fuzzer and for property tests.
 
 use alloc::vec::Vec;
 
@@ -10,8 +10,8 @@ use crate::disk::File;
 use crate::identity::Incarnation;
 use crate::raft::{Entry, Position};
 
-/// Recovers a log from the content of its segments, the first of which has the sequence `first`:
-/// the committed entries behind `checkpoint`, and the rest.
+/// Recovers a log from in-memory segments, numbered from `first`. Returns the committed entries after
+/// `checkpoint`, and the recovered state.
 ///
 /// # Errors
 /// As [`Recovery`].
@@ -40,8 +40,8 @@ pub fn recover_from_bytes(
     }
 }
 
-/// Makes the records' checksums right again after damage, so that recovery meets the rules that
-/// lie behind them. Entries keep their own checksums.
+/// Recomputes the checksums of mutated records, so that the mutation reaches recovery's later checks.
+/// Entry checksums are left unchanged.
 #[must_use]
 pub fn reseal(first: u64, segments: &[Bytes]) -> Vec<Bytes> {
     let mut chain = (0, 0);

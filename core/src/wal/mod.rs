@@ -1,51 +1,52 @@
-//! The write-ahead log: how term, vote and entries lie on disk, and how they are found again.
+//! The write-ahead log (WAL): how the term, the vote and the entries are stored and recovered.
 //!
-//! The log is a row of *segments* (files), each a header and a row of *records*, then zeros. One
-//! submission of Raft is a *batch*: one or more records, written with one write. Every record
-//! tells the whole of what is not an entry (term, vote, base, commit index), so recovery needs
-//! nothing but the records that are still there, and cutting the log is removing old files.
+//! The log is a sequence of *segments* (files). Each holds a header, then *records*, then preallocated
+//! zeros. One submission from Raft is a *batch*: one or more records in a single write. Every record
+//! repeats the term, vote, base and commit index, so recovery can start at any segment, and *cutting*
+//! (purging) the log only removes old files.
 //!
-//! **Two checksums.** An entry's own covers its payload, is made once by the leader that proposed
-//! it, and is carried unchanged through network and log. A record's covers its header, its place
-//! (segment, offset, number), the checksum of the record before it, and the entries' checksums.
-//! So a record that was written elsewhere, or in another life of the log, is never taken for the
-//! next one, and payloads are summed only once.
+//! **Two checksums.** An entry's checksum covers its payload. The leader computes it once, and it is
+//! carried unchanged through the network and the log. A record's checksum covers its header, its
+//! position (segment, offset, sequence number), the previous record's checksum, and its entries'
+//! checksums. So a misplaced or leftover record is never mistaken for the next one, and payloads need
+//! only one checksum.
 //!
-//! **Torn tail or corruption?** A crash may leave any part of what was not synced, in any order.
-//! Bit rot may take what was. Both look like a record that cannot be read; only the first may be
-//! dropped. Therefore each record says what was synced when it was written: `durable_before`.
+//! **Torn tail or corruption?** A crash may lose any part of the unsynced data. Bit rot may damage
+//! synced data. Both leave an unreadable record, but only an unsynced one may be dropped. To tell them
+//! apart, each record stores `durable_before`: the last record that was synced when it was written.
 //!
 //! ```text
 //! record            7   8   9   10
 //! durable before    6   6   8   8
 //! ```
 //!
-//! If record 9 cannot be read, record 10 promises nothing about it: both are the unsynced tail,
-//! nobody was told of them, they are dropped. If record 8 cannot be read, records 9 and 10 say
-//! that it was synced: this is corruption of something acknowledged, and recovery ends with file,
-//! offset and reason, changing nothing. The newest record is vouched for by nobody until the next
-//! one, so a log that falls idle *closes the gap* with an empty one; what then remains, the peers
-//! know (`reliability.md`, section 3).
+//! If record 9 is unreadable, record 10 does not show that it was synced. Both count as the unsynced,
+//! unacknowledged tail, and are dropped. If record 8 is unreadable, records 9 and 10 prove that it was
+//! synced. That is corruption, so recovery changes nothing and fails with the file, offset and reason.
+//! No record proves that the newest one was synced, so a log that becomes idle *closes the gap* by
+//! appending an empty record. A loss within the remaining window is detected through the peers, which
+//! remember what this member acknowledged.
 //!
-//! **A start begins a segment.** Recovery never writes behind a dropped tail: what is left of it
-//! could be taken for newer records by a later recovery. The writer goes on in a new segment,
-//! whose first record continues number and chain behind the last good record. Leftover records
-//! stay harmless where they are: what they promise was good when the tail was dropped.
+//! **Every start opens a new segment.** A dropped tail is never overwritten, because a later recovery
+//! could mistake its remains for newer records. The first record of the new segment continues the
+//! numbering and the checksum chain from the last valid record. The leftover records are harmless:
+//! their `durable_before` was checked when the tail was dropped.
 //!
-//! **What recovery reads must be durable.** A process may die while the page cache lives on, so a
-//! driver syncs the files that it lists ([`Found`]) before recovery reads them. That is not enough
-//! after a sync that failed: Linux then keeps the pages, readable, and takes them for clean. So the
-//! records that no later one vouches for are written again, as they were read, and synced, before
-//! anything is claimed of them ([`Recovered::unproven`]).
+//! **Recovered data must be durable.** The page cache outlives a crashed process, so the driver syncs
+//! the files that it lists ([`Found`]) before recovery reads them. That is not enough after a failed
+//! fsync: Linux keeps the unwritten pages readable and marks them clean. So the records that no later
+//! one proves durable are rewritten and synced before the member relies on them
+//! ([`Recovered::unproven`]).
 //!
-//! **A log knows how long it was.** Its newest durable record is noted beside it now and then
-//! ([`Mark`]). Records are numbered once and for all, whatever terms and indexes are replaced, so a
-//! log that ends before its mark has lost something.
+//! **Detecting a lost end of the log.** The newest durable record is periodically noted in a separate
+//! file ([`Mark`]). Record numbers keep growing even when entries are overwritten, so a log that ends
+//! before its mark has lost data.
 //!
-//! **A segment knows how long it was.** Its prepared length ([`Extent`]) is stored with the mark before
-//! a record is written there. A shorter file was truncated, even within the second that the mark lags.
+//! **Detecting a truncated segment.** A segment's preallocated length ([`Extent`]) is stored with the
+//! mark before any record is written to that space. So a truncated file is detected even if it lost
+//! only records of the last second, which the mark does not cover yet.
 //!
-//! Deliberately absent: reads and writes themselves (drivers do them), and the content of entries.
+//! This module does no I/O (drivers do), and does not interpret entries.
 
 mod covered;
 mod cursor;
@@ -71,21 +72,21 @@ use crate::disk::File;
 use crate::identity::{ClusterId, Incarnation, MemberId};
 use crate::raft::Index;
 
-/// What every segment begins with.
+/// The owner of a WAL, stored in every segment header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The cluster that the log belongs to.
     pub cluster: ClusterId,
     /// The member that wrote it.
     pub member: MemberId,
-    /// For which start of the member a segment was begun.
+    /// The start of the member during which the segment was created.
     pub incarnation: Incarnation,
 }
 
-/// A record of the log that is on stable storage, and with it all before it.
+/// The WAL's durable high-water mark: this record and all earlier ones are on stable storage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Mark {
-    /// Its number; zero if there is none.
+    /// The record's sequence number, or zero if there is no record.
     pub record: u64,
     /// The segment that it lies in.
     pub segment: u64,
@@ -93,10 +94,10 @@ pub struct Mark {
     pub last: Index,
 }
 
-/// The prepared length of a segment.
+/// The preallocated length of a segment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Extent {
-    /// Which segment; zero is none.
+    /// The segment's sequence number, or zero for none.
     pub segment: u64,
     /// In bytes, zeros included.
     pub length: u64,
@@ -117,7 +118,7 @@ impl Identity {
 /// reads can be lost afterwards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Found {
-    /// Which; never a temporary one.
+    /// The file. Temporary files are never listed.
     pub file: File,
     /// Its size.
     pub length: u64,

@@ -1,10 +1,10 @@
-//! Where entries lie: a sparse index over the log on disk, small enough to stay in memory.
+//! A sparse in-memory index from Raft indexes to WAL offsets.
 //!
-//! A *mark* names a record and the first index in it. There is one for about every 64 KiB of log,
-//! one for each segment, and one for each record that overwrites; an overwriting record takes away
-//! every mark at or behind its first index. So marks grow by index and by place at once, and what
-//! lies between two marks is understood without looking at what became of it: of the entries in a
-//! mark's stretch, those below the next mark's index are the log's, the rest were overwritten.
+//! Here a *mark* is an index item: it points to a record and names the first entry in it. Its *stretch*
+//! is the run of records that it covers. There is a mark for about every 64 KiB of log, for each
+//! segment, and for each record that overwrites entries. Such a record removes all marks at or after
+//! its first index, so marks ascend by both index and file position. Within a stretch, the entries
+//! below the next mark's index are valid, and the rest were overwritten.
 //!
 //! ```text
 //! on disk      [50 51 52] [53 .. 90] [61 62] [58 59 60]        marks: 50, 58
@@ -15,7 +15,7 @@ use alloc::collections::VecDeque;
 
 use crate::raft::Index;
 
-/// How much log lies between two marks, if nothing else asks for one.
+/// The most bytes that one mark covers, unless a single record is larger.
 const STRETCH_BYTES: u64 = 64 << 10;
 
 /// A record that can be read directly.
@@ -25,13 +25,13 @@ pub(super) struct Mark {
     pub(super) index: Index,
     pub(super) segment: u64,
     pub(super) offset: u64,
-    /// From here to the last record whose entries this mark leads to.
+    /// The length of the mark's stretch in bytes, from `offset` to the end of its last record.
     pub(super) length: u64,
-    /// Bytes of log written before it, since the log's writer was made.
+    /// The total size of the records noted before this one.
     before: u64,
 }
 
-/// A record as it was written.
+/// The location and the index range of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Written {
     pub(super) segment: u64,
@@ -54,7 +54,7 @@ pub(super) struct Places {
 }
 
 impl Places {
-    /// A record was written, or found.
+    /// Indexes a record that was just written or recovered.
     pub(super) fn note(&mut self, record: Written) {
         let before = self.written;
         self.written += record.length;
@@ -84,20 +84,20 @@ impl Places {
         }
     }
 
-    /// The log was reset: nothing written so far counts.
+    /// Forgets all records, because the log was reset to `base`.
     pub(super) fn clear(&mut self, base: Index) {
         self.marks.clear();
         self.last = base;
     }
 
-    /// A segment is gone; segments go oldest first.
+    /// Drops the marks of a removed segment. Segments are removed oldest first.
     pub(super) fn forget(&mut self, segment: u64) {
         while self.marks.front().is_some_and(|mark| mark.segment <= segment) {
             self.marks.pop_front();
         }
     }
 
-    /// The mark that leads to the entry at `index`, if it lies in the log.
+    /// The mark whose stretch contains the entry at `index`, if that is in the log.
     pub(super) fn find(&self, index: Index) -> Option<Mark> {
         if index > self.last {
             return None;
@@ -106,8 +106,8 @@ impl Places {
         behind.checked_sub(1).and_then(|at| self.marks.get(at)).copied()
     }
 
-    /// The index from which on entries in the record at this place are overwritten; none if all
-    /// of them are. `Index(u64::MAX)` if none is.
+    /// The index below which the entries of the record at this position are still valid. It is
+    /// `Index(u64::MAX)` in the last stretch, and `None` if the record is in no stretch.
     pub(super) fn valid_below(&self, segment: u64, offset: u64) -> Option<Index> {
         let behind =
             self.marks.partition_point(|mark| (mark.segment, mark.offset) <= (segment, offset));
@@ -117,7 +117,7 @@ impl Places {
         in_stretch.then_some(next)
     }
 
-    /// About how many bytes of log lie behind the entry at `index`.
+    /// The approximate size of the log after the entry at `index`.
     pub(super) fn bytes_behind(&self, index: Index) -> u64 {
         if index >= self.last {
             return 0;

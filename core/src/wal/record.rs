@@ -7,14 +7,14 @@
 //!                     entries 4, segment 8, offset 8, sequence 8, durable before 8, term 8,
 //!                     vote 8, base term 8, base index 8, previous index 8, commit index 8, flags 8
 //!   table       17 n  length 4, checksum 4, term 8, kind 1: one row for each entry
-//!   payloads          one behind the other
+//!   payloads          concatenated
 //!   padding           zeros up to a multiple of eight
 //! ```
 //!
-//! A record's checksum covers its header, which holds the table's checksum; the table holds the
-//! entries' checksums, which cover the payloads. So each payload byte is summed once, by the
-//! checksum that the entry's maker gave it, and nothing is left uncovered. An entry's index is not
-//! stored: it follows from the record's `previous index`, and the entry's checksum confirms it.
+//! A record's checksum covers its header, which holds the table's checksum. The table holds the
+//! entries' checksums, which cover the payloads. So all data is covered, and payloads need no checksum
+//! besides the one that the leader computed. An entry's index is not stored: it follows from the
+//! record's `previous index`, and the entry's checksum confirms it.
 
 #![deny(clippy::indexing_slicing, clippy::expect_used, clippy::panic)]
 #![deny(clippy::arithmetic_side_effects, clippy::as_conversions)]
@@ -31,12 +31,13 @@ use crate::raft::{Entry, EntryKind, HardState, Index, Position, Term};
 
 /// Where the first record begins.
 pub(super) const SEGMENT_HEADER_BYTES: usize = 64;
-/// A record with no entries.
+/// The size of a record without entries.
 pub(super) const RECORD_HEADER_BYTES: usize = 112;
 /// Records begin at multiples of this, so that a search for them can take large steps.
 pub(super) const ALIGNMENT: usize = 8;
 
-/// No honest index or record number exceeds this, so they can be counted on without overflow.
+/// The limit on recovered terms, indexes and sequence numbers, so that incrementing them cannot
+/// overflow.
 pub(super) const NUMBER_MAX: u64 = u64::MAX / 2;
 
 const SEGMENT_MAGIC: [u8; 8] = *b"QuorraWL";
@@ -58,11 +59,11 @@ pub(super) enum BadSegment {
     LaterVersion,
 }
 
-/// What a record tells beside its entries. Every record tells everything, so that any one of them
-/// is enough to begin with once the older segments are gone.
+/// A record's metadata. Each record repeats the full state, so that recovery can start from it once the
+/// older segments are removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct RecordHeader {
-    /// Of the whole record with its padding.
+    /// The size of the whole record, including padding.
     pub(super) length: u32,
     /// The checksum of the record before this one: the chain.
     pub(super) previous_checksum: u32,
@@ -79,10 +80,10 @@ pub(super) struct RecordHeader {
     pub(super) hard_state: HardState,
     /// What the log was last reset to.
     pub(super) base: Position,
-    /// The index before the first entry; without entries that of the last entry before.
+    /// The index before the record's first entry. In a record without entries, the log's last index.
     pub(super) previous_index: Index,
     pub(super) commit_index: Index,
-    /// Everything before `base` is void from here on.
+    /// This record resets the log to `base`, which invalidates the entries of all earlier records.
     pub(super) reset: bool,
 }
 
@@ -194,8 +195,8 @@ impl RecordHeader {
         header
     }
 
-    /// Reads a header; an error is the broken rule. Whether it belongs where it was found is for
-    /// the caller to say.
+    /// Decodes a header, and returns it with its checksum. An error names the failed check. The caller
+    /// must check the record's position and the checksum chain.
     pub(super) fn decode(bytes: &[u8]) -> Result<(Self, u32), &'static str> {
         let short = "the file ends inside a record's header";
         let (header, _) = bytes.split_first_chunk::<RECORD_HEADER_BYTES>().ok_or(short)?;
@@ -278,8 +279,8 @@ pub(super) fn encode(out: &mut BytesMut, mut header: RecordHeader, entries: &[En
     checksum_of(&encoded)
 }
 
-/// The entries of the record that `bytes` begins with and whose header was read from it. Shares
-/// the memory of `bytes`; an error is the broken rule.
+/// Decodes the entries of the record at the start of `bytes`. They share the memory of `bytes`. An
+/// error names the failed check.
 pub(super) fn decode_entries(
     header: &RecordHeader,
     bytes: &Bytes,
@@ -288,7 +289,7 @@ pub(super) fn decode_entries(
     decode_entries_into(header, bytes, &mut entries).map(|()| entries)
 }
 
-/// The same. After an error, `entries` has those that come before the damage.
+/// Like `decode_entries`, but after an error, `entries` holds those that precede the damage.
 pub(super) fn decode_entries_into(
     header: &RecordHeader,
     bytes: &Bytes,
@@ -337,8 +338,8 @@ fn decode_entry(
     if entry.is_intact() { Ok(entry) } else { Err("the checksum of an entry does not match") }
 }
 
-/// Makes the checksums of a segment's records right again, and with them their places, numbers
-/// and chain, so that damage gets past them: what a fuzzer needs to meet the rules behind.
+/// Repairs the checksums, positions, sequence numbers and chain of a segment's records, so that a
+/// fuzzer's mutations reach the later checks.
 pub(super) fn reseal(bytes: &[u8], segment: u64, mut chain: (u64, u32)) -> (Vec<u8>, (u64, u32)) {
     let (header, mut rest) = bytes.split_at(bytes.len().min(SEGMENT_HEADER_BYTES));
     let mut out = header.to_vec();
@@ -363,21 +364,21 @@ pub(super) fn reseal(bytes: &[u8], segment: u64, mut chain: (u64, u32)) -> (Vec<
     (out, chain)
 }
 
-/// What a search for records came to.
+/// The result of a search for record headers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Searched {
     /// The largest `durable_before` of the headers that were found.
     pub(super) promised: u64,
-    /// How far the search came; what is left begins with less than a header.
+    /// The number of bytes to advance by. Any remaining input is shorter than a header.
     pub(super) bytes: usize,
-    /// Whether anything but zeros was met.
+    /// Whether any non-zero byte was found.
     pub(super) any: bool,
 }
 
 /// Searches `bytes`, which begin at `offset` of `segment`, for headers of records.
 ///
-/// A header counts only where it was written; what looks like one inside the payload of a record
-/// whose header is whole is not looked at, so that a client has no easy way to plant one.
+/// A header counts only at the position that it names. The payload after an intact header is skipped,
+/// so that a client cannot easily forge a header inside a value.
 pub(super) fn search(bytes: &[u8], segment: u64, offset: u64) -> Searched {
     let mut searched = Searched::default();
     while let Some(rest) = bytes.get(searched.bytes..).filter(|r| r.len() >= RECORD_HEADER_BYTES) {

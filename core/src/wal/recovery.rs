@@ -1,12 +1,12 @@
-//! Reads a log back: a machine that asks for parts of files and hands out what they hold.
+//! WAL recovery: a state machine that requests file reads and returns the recovered entries.
 //!
-//! Each segment is read in large pieces, record by record, until one is not the next of the
-//! chain. From there the rest of the segment is only searched for records that promise something
-//! (`durable_before`); the next segment may go on with the chain, because an earlier recovery
-//! dropped a tail there. When all segments are read, either some record promised what could not
-//! be read, which is corruption, or what could not be read was the unsynced tail.
+//! Each segment is decoded until a record does not continue the checksum chain. The rest of that
+//! segment is only searched for headers, whose `durable_before` *promises* that earlier records were
+//! synced. The chain may resume in the next segment, if an earlier recovery dropped a tail at this
+//! point. In the end, an unreadable record is corruption if any header promised it, and otherwise part
+//! of the unsynced tail.
 //!
-//! Nothing is changed by recovering: done twice it finds the same.
+//! Recovery writes nothing, so repeating it gives the same result.
 
 #![deny(clippy::indexing_slicing, clippy::expect_used, clippy::panic)]
 #![deny(clippy::arithmetic_side_effects, clippy::as_conversions)]
@@ -37,52 +37,51 @@ const SEGMENT_HEADER: u64 = 64;
 const RECORD_HEADER: u64 = 112;
 const _: () = assert!(SEGMENT_HEADER_BYTES == 64 && RECORD_HEADER_BYTES == 112);
 
-/// What a recovery wants, or found.
+/// The result of one recovery step.
 #[derive(Debug)]
 pub enum Step {
-    /// This part of a file is wanted: give it to the next [`Recovery::next`].
+    /// Read this part of a file, and pass it to the next [`Recovery::next`].
     Read(DiskRead),
-    /// The next entries behind the checkpoint, without a gap, all of them committed. Nothing is
-    /// wanted for the next step.
+    /// The next consecutive committed entries after the checkpoint. The next step needs no input.
     Committed(Vec<Entry>),
-    /// The log is read.
+    /// Recovery is complete.
     Done(Box<Recovered>),
 }
 
 /// A log that was read back.
 #[derive(Debug)]
 pub struct Recovered {
-    /// Goes on behind what was found. `prepare` comes first.
+    /// The writer that continues the log. Call `prepare` before the first append.
     pub wal: Wal,
     /// The newest term and vote.
     pub hard_state: HardState,
-    /// The last entry; the checkpoint's, if the log does not reach behind it.
+    /// The last entry, or the checkpoint's if the log has none after it.
     pub last: Position,
-    /// The newest entry that the log ever held: a leader may have put an older one in its place.
+    /// The most up-to-date entry that the log ever held, even if a leader has overwritten it.
     pub newest: Position,
     /// Known to be committed. At least the checkpoint's index.
     pub commit_index: Index,
-    /// The entries behind `commit_index`: durable, perhaps committed.
+    /// The entries after `commit_index`. They may or may not be committed.
     pub uncommitted: Vec<Entry>,
     /// Records that were written but not synced before the crash, if any.
     pub dropped: Option<Tail>,
-    /// The newest records, as they were read: nothing proves that they were ever synced. They are
-    /// to be written again, and synced, before anything is claimed of them.
+    /// Writes that repeat the newest records, which are not proven to have been synced. They must be
+    /// durable before the member acknowledges anything in those records.
     pub unproven: Vec<DiskOp>,
 }
 
-/// Where a log ends before its bytes do.
+/// The start of invalid data in a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tail {
-    /// In which segment.
+    /// The affected file.
     pub file: File,
-    /// The first byte that does not count.
+    /// The offset of the first invalid byte.
     pub offset: u64,
-    /// Why the record there is not one.
+    /// The check that failed there.
     pub reason: &'static str,
 }
 
-/// Why and where the row of records stopped.
+/// Where and why the chain of valid records ended.
 #[derive(Clone, Copy, Debug)]
 struct Stop {
     segment: u64,
@@ -90,17 +89,17 @@ struct Stop {
     reason: &'static str,
 }
 
-/// What reading a bit further came to.
+/// The result of advancing within a segment.
 enum Progress {
-    /// Go on here.
+    /// Continue at this cursor.
     At(Cursor),
-    /// Go on here with these bytes.
+    /// Continue at this cursor after the read.
     Wants(Cursor, DiskRead),
     /// The segment is read.
     Ended,
 }
 
-/// A resumable reading of the log. After [`Step::Done`] or an error it is used up.
+/// A WAL recovery in progress. It must not be used after [`Step::Done`] or an error.
 #[derive(Debug)]
 pub struct Recovery {
     waiting: VecDeque<(u64, u64)>,
@@ -113,11 +112,11 @@ pub struct Recovery {
     held: VecDeque<Segment>,
     places: Places,
     newest: Newest,
-    /// The records behind the newest promise: the number of each, and how it was written.
+    /// The records after the newest `durable_before`: each one's number, and the write that repeats it.
     unproven: VecDeque<(u64, DiskOp)>,
     stop: Option<Stop>,
     promised: u64,
-    /// Whether anything but zeros lies behind `stop`.
+    /// Whether any non-zero byte follows `stop`.
     leftover: bool,
     /// See [`Self::upcoming`].
     upcoming: Option<DiskRead>,
@@ -127,8 +126,8 @@ pub struct Recovery {
 }
 
 impl Recovery {
-    /// Begins with the listing of the data directory and the newest checkpoint that is whole
-    /// (`(0, 0)` if there is none). New segments are begun for `incarnation`.
+    /// Starts from the listing of the data directory and the newest intact checkpoint, or `(0, 0)` if
+    /// there is none. New segments will carry `incarnation`.
     ///
     /// # Errors
     /// When a segment is missing or there is none.
@@ -185,8 +184,8 @@ impl Recovery {
         self.upcoming
     }
 
-    /// Goes on with the bytes that the last step asked for; none at first, behind
-    /// [`Step::Committed`], and when they could not be read.
+    /// Continues with the bytes that the last step requested. Pass `None` on the first call, after
+    /// [`Step::Committed`], and if the read failed.
     ///
     /// # Errors
     /// When the log cannot be used.
@@ -221,7 +220,8 @@ impl Recovery {
         }
     }
 
-    /// Before a read, what is known to be committed leaves.
+    /// Returns the entries known to be committed before requesting another read, so that they do not
+    /// pile up in memory.
     fn pause(&mut self, mut cursor: Cursor, read: DiskRead) -> Result<Step, RecoveryError> {
         let committed = self.release(cursor.segment, cursor.offset)?;
         if committed.is_empty() {
@@ -292,7 +292,7 @@ impl Recovery {
         }
     }
 
-    /// Keeps a record's bytes until a later one vouches for it.
+    /// Keeps a record's bytes until a later record proves that it was synced.
     fn hold_unproven(&mut self, cursor: &Cursor, header: &RecordHeader, bytes: &Bytes) {
         while self.unproven.pop_front_if(|(record, _)| *record <= header.durable_before).is_some() {
         }
@@ -362,7 +362,7 @@ impl Recovery {
         Ok(Progress::At(cursor))
     }
 
-    /// Keeps account of files and places as the writer does.
+    /// Rebuilds the writer's segment list and sparse index for a recovered record.
     fn note(&mut self, header: &RecordHeader, written: Written, length: u64) {
         if header.reset {
             self.places.clear(header.base.index);
@@ -386,7 +386,7 @@ impl Recovery {
         self.places.note(written);
     }
 
-    /// No record to go on with: the rest of the segment is searched for promises.
+    /// Ends the chain here. The rest of the segment is only searched for `durable_before` values.
     fn stop(&mut self, mut cursor: Cursor, reason: &'static str) -> Progress {
         let (segment, offset) = (cursor.segment, cursor.offset);
         self.stop.get_or_insert(Stop { segment, offset, reason });
@@ -409,7 +409,7 @@ impl Recovery {
         Progress::At(cursor)
     }
 
-    /// All segments are read.
+    /// Validates the log and builds the result, once all segments are read.
     fn finish(&mut self) -> Result<Step, RecoveryError> {
         let (segment, offset) = self.stop.map_or((0, 0), |stop| (stop.segment, stop.offset));
         self.check_promises()?;
@@ -434,13 +434,13 @@ impl Recovery {
         self.listed.first() == Some(&cursor.segment) && cursor.offset == SEGMENT_HEADER
     }
 
-    /// Whether anything that was synced cannot be read.
+    /// Fails if a record that is known to have been synced is unreadable.
     fn check_promises(&self) -> Result<(), RecoveryError> {
         let Some(stop) = self.stop else { return Ok(()) };
         if self.promised > self.newest.sequence {
             return Err(corrupt(stop.segment, stop.offset, stop.reason));
         }
-        // A segment is only cut off when a later one holds a durable record.
+        // A segment is removed only once a later one holds a durable record, so there must be one.
         if self.is_cut() && self.newest.sequence == 0 {
             return Err(corrupt(stop.segment, stop.offset, stop.reason));
         }
@@ -459,7 +459,7 @@ impl Recovery {
             base: end.base,
             last_index: end.last.index,
             reset: end.void,
-            // What the reset makes void is kept until the reset is durable.
+            // The segments that the reset invalidates must stay until the reset is durable.
             voiding: if end.void { self.newest.sequence.saturating_add(1) } else { 0 },
             ..self.newest
         };

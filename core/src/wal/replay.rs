@@ -1,8 +1,7 @@
-//! What the records of a log amount to: overwritten entries resolved, the committed ones released
-//! as soon as they are known to be, the rest held back.
+//! Replays WAL records into a Raft log. It resolves overwritten entries, releases entries to the caller
+//! once they are known to be committed, and holds back the rest.
 //!
-//! The invariant: an entry that was released is never taken back. It was committed, so whatever
-//! would overwrite it is an error, not a newer truth.
+//! A released entry is never retracted. It was committed, so a record that overwrites it is corrupt.
 
 #![deny(clippy::indexing_slicing, clippy::expect_used, clippy::panic)]
 #![deny(clippy::arithmetic_side_effects, clippy::as_conversions)]
@@ -47,9 +46,9 @@ pub(super) struct End {
     /// The newest entry that the log ever held, as far back as it reaches.
     pub(super) newest: Position,
     pub(super) commit_index: Index,
-    /// Entries behind `commit_index`.
+    /// The entries after `commit_index`.
     pub(super) uncommitted: Vec<Entry>,
-    /// The checkpoint is newer than the log and not on it: the log counts no more.
+    /// The log ends before the checkpoint or conflicts with it, so its entries are discarded.
     pub(super) void: bool,
 }
 
@@ -71,7 +70,7 @@ impl Replay {
         }
     }
 
-    /// Takes the next record; an error is the broken rule.
+    /// Replays the next record. An error names the failed check.
     pub(super) fn accept(
         &mut self,
         header: &RecordHeader,
@@ -124,7 +123,8 @@ impl Replay {
         Ok(())
     }
 
-    /// Raft paper, figure 2: terms only grow, and a vote stands for its term.
+    /// Checks that the term never decreases, and that a vote never changes within a term (Raft paper,
+    /// figure 2).
     fn vote(&mut self, next: HardState) -> Result<(), &'static str> {
         let present = self.hard_state;
         if next.term < present.term {
@@ -157,7 +157,7 @@ impl Replay {
         Ok(())
     }
 
-    /// Everything behind `index` is replaced.
+    /// Truncates the log after `index`.
     fn overwrite(&mut self, index: Index) -> Result<(), &'static str> {
         if index < self.base.index {
             return Err("a record overwrites a compacted entry");
@@ -195,8 +195,8 @@ impl Replay {
         Ok(())
     }
 
-    /// Whether the log leads through the checkpoint. At the floor it does without being asked:
-    /// what was cut off the log was committed and covered by a checkpoint.
+    /// Whether the log matches the checkpoint's last entry. A log that starts right after that index is
+    /// assumed to match, because only committed, checkpointed entries are purged.
     fn is_joined(&self) -> bool {
         let term_agrees = self.checkpoint_term.is_none_or(|term| term == self.checkpoint.term);
         let at_floor = self.floor == self.checkpoint.index;
@@ -236,8 +236,8 @@ impl Replay {
         if !void {
             return Ok(end);
         }
-        // The checkpoint may have become durable before the term that it was received in. Nobody
-        // was told of a vote in that term: votes are durable first.
+        // A received snapshot may become durable before its term does. Adopting that term without a
+        // vote is safe, because a vote is sent only once it is durable.
         let hard_state = if self.hard_state.term < self.checkpoint.term {
             HardState { term: self.checkpoint.term, vote: None }
         } else {

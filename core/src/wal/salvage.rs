@@ -1,6 +1,6 @@
 //! Reads what is intact of a damaged WAL.
 //!
-//! A record's header has its own checksum and names its own position, so records can be found behind
+//! A record's header has its own checksum and names its own position, so records can be found after
 //! damage. An entry is released only if it continues the checkpoint without a gap, and an intact header
 //! says that it is committed. Damage in the part of the WAL that the checkpoint covers costs nothing.
 
@@ -26,11 +26,11 @@ pub(crate) type Reader<'a> = &'a mut dyn FnMut(DiskRead) -> Bytes;
 /// What a scan of all segments has found, beside the committed entries.
 #[derive(Debug)]
 pub(crate) struct Scan {
-    /// Of the newest segment whose header is intact.
+    /// The identity in the newest intact segment header.
     pub(crate) identity: Option<Identity>,
     /// The checkpoint, and then the last entry that was released.
     released: Position,
-    /// Follows `released` without a gap.
+    /// The entries not yet known to be committed. They follow `released` without a gap.
     pub(crate) held: VecDeque<Entry>,
     /// The log's entry at the checkpoint's index has another term, so its later entries are void.
     is_astray: bool,
@@ -46,7 +46,8 @@ pub(crate) struct Scan {
     tear: Option<Tear>,
 }
 
-/// The log before a lost record that no later one shows to have been synced. A start ends the log there.
+/// The state of the scan just before a lost record that no later one proves to have been synced. Normal
+/// recovery would end the log there, as at a torn tail.
 #[derive(Debug)]
 struct Tear {
     /// The number of the last record before it.
@@ -56,7 +57,7 @@ struct Tear {
 }
 
 impl Scan {
-    /// Passes the committed entries behind `checkpoint` to `apply`, in order.
+    /// Passes the committed entries after `checkpoint` to `apply`, in order.
     pub(crate) fn run(
         found: &[Found],
         checkpoint: Position,
@@ -77,7 +78,8 @@ impl Scan {
             damage: Vec::new(),
             tear: None,
         };
-        // A start that drops an unsynced tail uses its record numbers again in the next segment.
+        // After recovery drops an unsynced tail, the next segment reuses its record numbers. So the
+        // first record number of each segment limits those of the older ones.
         let (mut usable, mut limit) = (Vec::new(), u64::MAX);
         for (segment, length) in segments.into_iter().rev() {
             let file = File::Segment(segment);
@@ -108,8 +110,8 @@ impl Scan {
         Ok(scan)
     }
 
-    /// Takes back the entries that only a torn tail has put in doubt. The member may have acknowledged them.
-    /// Records up to `synced` are known to have been durable.
+    /// Restores the entries that were discarded only because of a torn tail, since the member may have
+    /// acknowledged them. Records up to `synced` are known to have been durable.
     pub(crate) fn ignore_torn_tail(&mut self, synced: u64) {
         let Some(Tear { record, released, held }) = self.tear.take() else { return };
         if synced <= record && released == self.released && self.held.is_empty() {

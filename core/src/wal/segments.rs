@@ -1,4 +1,4 @@
-//! The log's files: what is in them, and the space prepared in them for what comes.
+//! The WAL's segment files, and the preallocation of space in them.
 //!
 //! ```text
 //! |header|records ......|zeros......|      |header|zeros......|
@@ -6,9 +6,10 @@
 //!         the current segment              the next one, when the current is nearly full
 //! ```
 //!
-//! Space is prepared by the bulk lane and counts once it is durable. Zeros run a bounded way ahead
-//! of the writer, so that preparing never floods the disk; a segment grows up to its size that
-//! way. A batch that exceeds a segment gets a segment of its own that is as large as it must be.
+//! The bulk lane *prepares* (preallocates) space by writing zeros, and the space is usable once they
+//! are durable. A segment grows to its full size in steps, a limited distance ahead of the writer, so
+//! that preallocation never saturates the disk. A batch larger than a segment gets an oversized segment
+//! of its own.
 
 use alloc::collections::VecDeque;
 use alloc::vec;
@@ -36,7 +37,7 @@ pub(super) struct Segment {
     pub(super) first_record: u64,
 }
 
-/// What the bulk lane was asked for.
+/// A preallocation that was submitted to the bulk lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Preparation {
     Extend { segment: u64, length: u64 },
@@ -64,8 +65,8 @@ pub(super) struct Segments {
     under_way: Option<Preparation>,
     /// The current segment is closed as soon as there is a next one.
     leaving: bool,
-    /// Files of an earlier life behind the log's end, ascending; removed newest first, so that
-    /// a crash between two removals leaves no gap.
+    /// Segments without a valid record that an earlier run left after the log's end, in ascending
+    /// order. They are removed newest first, so that a crash between two removals leaves no gap.
     abandoned: Vec<u64>,
 }
 
@@ -265,7 +266,7 @@ impl Segments {
         self.open &= self.leaving;
     }
 
-    /// Whether what comes next goes to a new segment.
+    /// Whether the next append goes to a new segment.
     pub(super) fn is_closed(&self) -> bool {
         !self.open
     }
@@ -275,13 +276,13 @@ impl Segments {
         note(&mut self.held, first, last);
     }
 
-    /// Nothing written so far counts any more.
+    /// Marks the entries of all segments as obsolete, after a log reset.
     pub(super) fn clear(&mut self) {
         self.held.iter_mut().for_each(|segment| segment.highest = Index(0));
     }
 
-    /// Removes the oldest segment if nothing above `keep_from` lies in it and a later segment
-    /// holds a durable record, which tells term, vote and base anew.
+    /// Removes the oldest segment if it has no entry above `keep_from` and the next segment holds a
+    /// durable record, which preserves the term, vote and base.
     pub(super) fn cut_one(&mut self, keep_from: Index, durable: u64) -> Option<u64> {
         let (oldest, follower) = (self.held.front()?, self.held.get(1)?);
         let removable = oldest.highest <= keep_from && follower.first_record <= durable;
@@ -294,7 +295,7 @@ impl Segments {
         self.held.back().map_or(0, |segment| segment.sequence)
     }
 
-    /// What `segment` holds of records ends here.
+    /// The offset at which the records of `segment` end.
     pub(super) fn used(&self, segment: u64) -> Option<u64> {
         self.held.iter().rev().find(|held| held.sequence == segment).map(|held| held.used)
     }
@@ -317,8 +318,8 @@ impl Segments {
     }
 }
 
-/// Entries from `first` to `last` were written to the last of `held`; what was at `first` and
-/// behind it counts no more.
+/// Records that the entries `first..=last` were written to the last segment of `held`. They overwrite
+/// all earlier entries from `first` on.
 pub(super) fn note(held: &mut VecDeque<Segment>, first: Index, last: Index) {
     for segment in held.iter_mut() {
         segment.highest = segment.highest.min(first.previous());

@@ -14,11 +14,11 @@ use crate::codec::DecodeError;
 use crate::disk::{DiskOp, DiskRead, File};
 use crate::raft::{Entry, HardState, Index, LogBatch, Position};
 
-/// A batch is cut into records of about this size, so that a reader gets at any entry without
-/// reading a long way. One entry may exceed it.
+/// A batch is split into records of about this size, so that fetching one entry never needs a large
+/// read. A single entry may exceed it.
 const RECORD_BYTES_TARGET: usize = 256 << 10;
 
-/// The log's writer: turns batches into bytes at places, and knows where entries lie.
+/// The WAL writer: encodes batches as disk writes, and tracks where entries are stored.
 ///
 /// Space is prepared ahead by the bulk lane (zeros, new segments), so that an append changes no
 /// file metadata and cannot run out of space.
@@ -40,7 +40,7 @@ const RECORD_BYTES_TARGET: usize = 256 << 10;
 ///
 /// # Invariants
 /// - An append lies within prepared, durable space of one segment.
-/// - Records are numbered and chained without gaps; every record tells term, vote, base and what
+/// - Records are numbered and chained without gaps; every record stores term, vote, base and what
 ///   was durable when it was written.
 /// - Nothing is removed that holds an entry above `keep_from`, or the only durable record.
 #[derive(Clone, Debug)]
@@ -48,7 +48,8 @@ pub struct Wal {
     pub(super) segments: Segments,
     pub(super) places: Places,
     pub(super) newest: Newest,
-    /// Covered segments before the first one, which recovery has not read. The next cut removes them.
+    /// The oldest segments, which recovery skipped because the checkpoint covers them. The next `cut`
+    /// removes them.
     pub(super) skipped: Vec<u64>,
     /// Appends since this writer was made.
     appends: u64,
@@ -57,7 +58,7 @@ pub struct Wal {
     mark: Mark,
 }
 
-/// What the newest record says, and what the next one will.
+/// The state as of the newest record, from which the next record's header is built.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Newest {
     /// The newest record's number; zero before the first.
@@ -65,7 +66,8 @@ pub(super) struct Newest {
     pub(super) checksum: u32,
     /// The newest record that is known to be durable.
     pub(super) durable: u64,
-    /// The newest record that made older entries void. Until it is durable, they count.
+    /// The newest record that overwrote entries or reset the log. No segment is removed until it is
+    /// durable, because a crash would make the old entries valid again.
     pub(super) voiding: u64,
     pub(super) hard_state: HardState,
     pub(super) base: Position,
@@ -78,7 +80,7 @@ pub(super) struct Newest {
 }
 
 impl Wal {
-    /// The log of a member that starts for the first time. `prepare` comes first.
+    /// Creates the writer for a member's first start. Call `prepare` before the first append.
     #[must_use]
     pub fn create(identity: Identity, segment_bytes: u64) -> Self {
         let segments = Segments::new(identity, segment_bytes, VecDeque::new(), Vec::new());
@@ -95,7 +97,7 @@ impl Wal {
         bytes.freeze()
     }
 
-    /// A writer that goes on behind what recovery found.
+    /// A writer that continues after the recovered records.
     pub(super) fn resume(segments: Segments, places: Places, newest: Newest) -> Self {
         let (record, last) = (newest.durable, newest.last_index);
         let mark = Mark { record, segment: segments.newest(), last };
@@ -116,7 +118,7 @@ impl Wal {
         self.mark
     }
 
-    /// What this writer's segments begin with.
+    /// The identity that this writer puts in its segment headers.
     #[must_use]
     pub fn identity(&self) -> Identity {
         self.segments.identity()
@@ -134,9 +136,11 @@ impl Wal {
         pieces(&batch.entries).map(|entries| wide(record::record_bytes(entries))).sum()
     }
 
-    /// Operations of the bulk lane that bring `room` to `wanted` (or the usual zeros ahead),
-    /// unless enough are under way. Call [`Self::prepared`] when their ticket is durable, or
-    /// [`Self::prepare_failed`] when the disk was full.
+    /// Returns bulk-lane operations that preallocate `wanted` bytes, or the usual lead. Returns none if
+    /// there is enough room, or a preallocation is in progress.
+    ///
+    /// Call [`Self::prepared`] when their ticket is durable, or [`Self::prepare_failed`] if the disk
+    /// was full.
     pub fn prepare(&mut self, wanted: u64) -> Vec<DiskOp> {
         self.segments.prepare(wanted)
     }
@@ -186,7 +190,7 @@ impl Wal {
         operations
     }
 
-    /// Takes over what a batch says beside its entries.
+    /// Adopts a batch's term, vote, reset and commit index.
     fn begin(&mut self, batch: &LogBatch) {
         let newest = &mut self.newest;
         newest.closed = batch.entries.is_empty()
@@ -244,8 +248,8 @@ impl Wal {
         self.places.note(Written { segment, offset, length, indexes });
     }
 
-    /// What comes next goes to another segment, once that is prepared: the present one, which is
-    /// returned, can be cut off as soon as something durable lies behind it.
+    /// Switches to a new segment as soon as one is preallocated. Returns the current segment, which
+    /// cannot be removed until a later one holds a durable record.
     pub fn leave_segment(&mut self) -> u64 {
         self.segments.leave();
         self.segments.newest()
@@ -267,8 +271,8 @@ impl Wal {
         }
     }
 
-    /// An empty batch that tells on disk that everything before it was synced, and how far the
-    /// log is committed; none if the newest record already says so, or is not durable yet.
+    /// An empty batch that records the commit index, and proves that all earlier records were synced.
+    /// `None` if the newest record already does so, or is not durable yet.
     #[must_use]
     pub fn close_gap(&self, commit_index: Index) -> Option<LogBatch> {
         let newest = &self.newest;
@@ -277,8 +281,8 @@ impl Wal {
         due.then(|| LogBatch { commit_index, ..LogBatch::default() })
     }
 
-    /// Where the entry at `from` lies, and about `bytes` behind it. None if it is below the first
-    /// segment or above what is written.
+    /// The read that fetches the entry at `from`, and about `bytes` of log in total. `None` if the
+    /// entry was purged or is not written yet.
     #[must_use]
     pub fn locate(&self, from: Index, bytes: u64) -> Option<DiskRead> {
         let mark = self.places.find(from)?;
@@ -288,12 +292,13 @@ impl Wal {
         Some(DiskRead { file: File::Segment(mark.segment), offset: mark.offset, length })
     }
 
-    /// The entries from `from` on, without a gap, that a read of [`Self::locate`] holds whole,
-    /// overwritten ones left out. They share the memory of `bytes`. The read may have run into
-    /// space whose write is still under way: what cannot be read ends the row.
+    /// Decodes the result of a [`Self::locate`] read into consecutive entries that start at `from`.
+    ///
+    /// Overwritten entries are skipped, and the rest share the memory of `bytes`. Decoding stops at the
+    /// first incomplete or invalid record, because the read may overlap a write in progress.
     ///
     /// # Errors
-    /// When what was read is not what was written there, and no entry precedes it.
+    /// When an invalid record comes before the first wanted entry.
     pub fn decode(
         &self,
         read: DiskRead,
@@ -344,9 +349,8 @@ impl Wal {
         Ok(Some(length.max(RECORD_HEADER_BYTES)))
     }
 
-    /// A durable checkpoint covers everything up to `keep_from` at least: operations (bulk lane)
-    /// that remove the segments which hold nothing but entries at or below `keep_from`, oldest
-    /// first.
+    /// Returns bulk-lane operations that remove the segments with no entry above `keep_from`, oldest
+    /// first. A durable checkpoint must cover the log up to `keep_from`.
     pub fn cut(&mut self, keep_from: Index) -> Vec<DiskOp> {
         let mut operations = Vec::new();
         if !self.may_be_cut() {
@@ -360,13 +364,14 @@ impl Wal {
         operations
     }
 
-    /// Whether segments can go: a durable record tells what was voided in them.
+    /// Whether segments may be removed: every record that overwrote entries or reset the log is
+    /// durable.
     #[must_use]
     pub fn may_be_cut(&self) -> bool {
         self.newest.voiding <= self.newest.durable
     }
 
-    /// About how many bytes of log lie behind the checkpoint at `base`.
+    /// The approximate size of the log after the checkpoint at `base`.
     #[must_use]
     pub fn bytes_since(&self, base: Position) -> u64 {
         self.places.bytes_behind(base.index)
