@@ -1,4 +1,4 @@
-//! Bounded reading and plain writing of our own byte layouts.
+//! Encoding and bounds-checked decoding for Quorra's own binary formats.
 //!
 //! Integers are little-endian, lengths are LEB128 varints, and a [`Reader`] checks every length
 //! against what is left *before* anything is allocated. Every error names the rule that was broken
@@ -12,7 +12,7 @@ use core::fmt;
 
 use bytes::Bytes;
 
-/// Why bytes are not what they claim to be.
+/// Why decoding failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DecodeError {
     /// The rule that was broken.
@@ -32,7 +32,7 @@ impl core::error::Error for DecodeError {}
 /// Takes values off the front of a block without copying payloads.
 #[derive(Clone, Debug)]
 pub struct Reader {
-    /// The whole block: what was read is not cut off, because each cut costs more than a number.
+    /// The whole block. Advancing `offset` is cheaper than slicing off each value that was read.
     block: Bytes,
     offset: usize,
 }
@@ -142,10 +142,10 @@ impl Reader {
         Err(self.error("a varint exceeds ten bytes"))
     }
 
-    /// A varint that counts things of at least one byte each, so it cannot exceed what is left.
+    /// A varint count of items that take at least one byte each.
     ///
     /// # Errors
-    /// When it does, or the varint is malformed.
+    /// When the count exceeds the remaining bytes, or the varint is malformed.
     pub fn count(&mut self) -> Result<usize, DecodeError> {
         let count = self.varint()?;
         match usize::try_from(count) {
@@ -163,10 +163,10 @@ impl Reader {
         self.bytes(length)
     }
 
-    /// A length and that much UTF-8.
+    /// A length-prefixed UTF-8 string.
     ///
     /// # Errors
-    /// It is longer than what is left, or something else.
+    /// When the length exceeds the remaining bytes, or the string is not valid UTF-8.
     pub fn text(&mut self) -> Result<String, DecodeError> {
         let bytes = self.block()?;
         match core::str::from_utf8(&bytes) {
@@ -178,7 +178,7 @@ impl Reader {
     /// Checks that nothing is left.
     ///
     /// # Errors
-    /// When something is.
+    /// When unread bytes remain.
     pub fn end(&self) -> Result<(), DecodeError> {
         match self.remaining() {
             0 => Ok(()),

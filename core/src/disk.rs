@@ -1,13 +1,13 @@
-//! What the core asks of the disk, and what the disk answers.
+//! The disk operations that the core requests from its driver, and their failures.
 //!
-//! There are two lanes, each with its own tickets: *log* (log records, term and vote) and *bulk*
-//! (checkpoints, received snapshots, zeros ahead of the log's writer). A driver performs each
-//! lane's operations in order and answers [`Durable`](crate::replica::Input::Durable) with the
-//! newest ticket whose every operation is on stable storage; that answer covers all earlier tickets
-//! of the lane. The lanes are not ordered with each other: where order matters the core waits.
+//! There are two queues, called lanes, each with its own tickets: *log* (WAL records) and *bulk*
+//! (checkpoints, received snapshots, WAL preallocation). A driver performs each lane's operations in
+//! order. It responds with [`Durable`](crate::replica::Input::Durable) and the newest ticket whose
+//! operations are all on stable storage, which covers the lane's earlier tickets too. There is no
+//! ordering between the lanes, so the core waits for a completion where order matters.
 //!
-//! Every byte and every file boundary is decided here in the core, so that the simulator's disk
-//! and the fuzzer meet the real format.
+//! The core decides the content and the boundaries of these files, so that the simulator and the fuzzer
+//! exercise the real format.
 
 use core::fmt;
 
@@ -16,13 +16,13 @@ use bytes::Bytes;
 /// One of the two queues of disk work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
-    /// Appends to the log. What claims wait for.
+    /// WAL appends. Raft's votes and acknowledgements wait for these.
     Log,
-    /// Checkpoints, which are paced, and the space that is prepared for the log.
+    /// Paced checkpoint writes, and WAL preallocation.
     Bulk,
 }
 
-/// Numbers the batches handed to one lane. Only grows.
+/// The ID of a batch of disk operations. It increases within each lane.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
@@ -34,23 +34,23 @@ impl Ticket {
     }
 }
 
-/// Names a file in the data directory. A driver maps it to a path: `wal/%016x.wal` for segments,
-/// `snap/%016x.snap` for checkpoints, `origin`, `mark`, `repair`; each with `.tmp` behind it until it is
-/// published.
+/// A file in the data directory: `wal/%016x.wal` for segments, `snap/%016x.snap` for checkpoints,
+/// `origin`, `mark` or `repair`. Each has the suffix `.tmp` until it is published.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum File {
     /// The log segment with this sequence number.
     Segment(u64),
     /// The checkpoint that covers the log up to and including this index.
     Checkpoint(u64),
-    /// How the member began. There only until its log tells more.
+    /// Records whether the member bootstrapped or joined its cluster. It is removed once the log
+    /// contains a command of this member.
     Origin,
-    /// What the log is known to have held.
+    /// The WAL's durable high-water mark, with which recovery detects a lost end of the log.
     Mark,
     /// Exists only while damaged files are being set aside, so that a crash cannot leave half of them.
     Repair,
-    /// The state of an outvoted member, in the format of a checkpoint, as the set-aside state with
-    /// this number. A start does not list it.
+    /// The state of a member that diverged from the quorum, in checkpoint format, in the set-aside
+    /// directory with this number. It is not listed at startup.
     Outvoted(u64),
 }
 
@@ -76,20 +76,20 @@ pub enum DiskOp {
     /// Writes all of `bytes` at `offset`, extending the file where needed. The file is the
     /// published one if it exists, else the temporary one.
     Write {
-        /// Where to.
+        /// The file to write to.
         file: File,
         /// In bytes from the start of the file.
         offset: u64,
-        /// What.
+        /// The data to write.
         bytes: Bytes,
     },
     /// Writes `length` zero bytes at `offset`, so that later writes change no metadata.
     Zero {
-        /// Where to.
+        /// The file to write to.
         file: File,
         /// In bytes from the start of the file.
         offset: u64,
-        /// How many.
+        /// The number of zero bytes.
         length: u64,
     },
     /// Syncs the temporary file, renames it to its name, and syncs the directory.
@@ -106,7 +106,7 @@ pub enum DiskOp {
 /// A read of a published file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskRead {
-    /// From where.
+    /// The file to read.
     pub file: File,
     /// In bytes from the start of the file.
     pub offset: u64,
@@ -117,8 +117,8 @@ pub struct DiskRead {
 /// Why an operation failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskFailure {
-    /// No space is left, and nothing that was promised is lost. Also the answer to operations
-    /// that were queued behind the creation of their file, when that failed so.
+    /// The disk is full, but no durable data is lost. Also returned for queued operations on a file
+    /// whose creation failed for this reason.
     Full,
     /// Anything else. What reached the disk is unknown: the member must stop.
     Io,

@@ -45,7 +45,8 @@ pub const COMMAND_VERSION: u8 = 1;
 pub const CHECKPOINT_VERSION: u8 = 5;
 /// The version of the `origin` file.
 pub const ORIGIN_VERSION: u32 = 1;
-/// Its version during a self-repair, and that of the `repair` file. It adds the term and the vote.
+/// The version of the `repair` file, and of `origin` during a self-repair. It adds the term and the
+/// vote.
 pub const REPAIR_ORIGIN_VERSION: u32 = 2;
 /// The start of each slot of the `mark` file. It has no version: new fields follow the checksum, with
 /// a checksum of their own.
@@ -55,7 +56,8 @@ pub const V2_DUMP_VERSION: u8 = 1;
 /// The version of a backup's log pieces. Their entries, like a full backup, have the cluster's level.
 pub const BACKUP_LOG_VERSION: u8 = 1;
 
-/// The safeguards that a cluster lacks below a level. `quorractl doctor` lists those that still wait.
+/// The safeguards that a cluster lacks below a level. `quorractl doctor` lists those that are not
+/// active yet.
 pub const PROTECTIONS: &[(Level, &str)] = &[
     // One row for each, as a clause that can follow "after finalizing, ".
     (Level::Three, "clients can be limited with \"quorractl limit\""),

@@ -1,4 +1,4 @@
-//! Who is who: the ids of members and clusters, derived as etcd derives them.
+//! Member and cluster IDs, derived as etcd derives them.
 //!
 //! A member id is the first eight bytes, big-endian, of SHA-1 over its sorted peer URLs, the
 //! cluster's token and, for members added at run time, the decimal Unix time. A cluster id is the
@@ -14,7 +14,7 @@ use sha1::{Digest, Sha1};
 
 use crate::time::WallTime;
 
-/// The id of a member. Zero is nobody.
+/// The ID of a member. Zero means no member.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -26,27 +26,27 @@ pub struct MemberId(pub u64);
 )]
 pub struct ClusterId(pub u64);
 
-/// Numbers the starts of one member, upwards: none is ever used again.
+/// The number of one start of a member. It increases with each start and is never reused.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Incarnation(pub u64);
 
 impl Incarnation {
-    /// The number of a start at this time, above that of every earlier one of the same directory;
-    /// none if there are no more numbers.
+    /// The incarnation for a start at `now`, which is above `previous`. `None` on overflow.
     ///
-    /// It is no less than the milliseconds since 1970. The other members and the log may remember
-    /// starts that the directory does not: those of one that was wiped, or is an older copy. Were a
-    /// number used twice, an entry of the forgotten start would be taken for the outcome of a
-    /// request of this one, and the peers would refuse it as the older of two.
+    /// It is at least the Unix time in milliseconds, because the peers and the log may remember starts
+    /// that a wiped or restored data directory does not. If a number were reused, an entry from the
+    /// forgotten start could be mistaken for the result of a new request, and peers would reject this
+    /// process as outdated.
     #[must_use]
     pub fn following(previous: Self, now: WallTime) -> Option<Self> {
         let milliseconds = u64::try_from(now.0 / 1_000_000).unwrap_or(0);
         if milliseconds > previous.0 {
             return Some(Self(milliseconds));
         }
-        // The clock was ahead once. With a fixed step, an older copy would repeat a forgotten start's number.
+        // `previous` is not behind the clock. Vary the step, or a restored copy of the directory would
+        // repeat the number of a forgotten start.
         let microseconds = u64::try_from(now.0 / 1_000 % 1_000).unwrap_or(0);
         previous.0.checked_add(1 + microseconds).map(Self)
     }
@@ -71,7 +71,7 @@ impl MemberId {
         Self::derive(peer_urls, token, None)
     }
 
-    /// The id of a member added at run time: the token is empty, the time counts.
+    /// The ID of a member added at run time. The hash includes the time instead of the cluster token.
     #[must_use]
     pub fn of_added(peer_urls: &[String], unix_seconds: i64) -> Self {
         Self::derive(peer_urls, "", Some(unix_seconds))
@@ -91,7 +91,7 @@ impl MemberId {
 }
 
 impl ClusterId {
-    /// The id of a cluster that these members form first.
+    /// The ID of a cluster with these initial members.
     #[must_use]
     pub fn of(members: &[MemberId]) -> Self {
         let mut sorted = members.to_vec();

@@ -1,15 +1,14 @@
-//! What a Quorra member *decides*: Raft, the log's format, both stores, membership, and
-//! [`replica::Replica`], which ties them together.
+//! The deterministic core of a Quorra member: Raft, the WAL format, the v2 and v3 stores, membership,
+//! and [`replica::Replica`], which ties them together.
 //!
-//! The one idea: everything here is a pure function of its inputs. A replica is told what happened
-//! (time passed, a peer spoke, a client asked, the disk answered) and says what is to be done about
-//! it. Nothing in this crate can name a clock, a socket, a file, a thread or a hash map's order,
-//! because `#![no_std]` leaves them out; random choices come from a seed that is an input.
+//! A replica takes inputs (ticks, peer messages, client requests, disk completions) and returns effects
+//! for its driver to carry out. `#![no_std]` keeps clocks, sockets, files, threads and randomly ordered
+//! hash maps out of this crate. Random choices come from a seed that is an input.
 //!
 //! The invariant: the same inputs give the same effects and the same state, on every machine.
 //!
-//! Deliberately absent: any wire format that clients see (`quorra-net`), and any way to reach an
-//! operating system (`quorra-server`, `quorra-sim`).
+//! Client wire formats are in `quorra-net`. The drivers, which do the I/O, are in `quorra-server` and
+//! `quorra-sim`.
 
 #![no_std]
 

@@ -1,21 +1,20 @@
 //! An ordered map that is cheap to copy, and to drop.
 //!
-//! A checkpoint or a listing needs the leases of one moment, and there may be millions. So entries lie
-//! in pages that copies share: a copy costs a handle for each page, and a page is copied when it is
-//! changed.
+//! A checkpoint or a listing needs a point-in-time view of the leases, and there may be millions. So
+//! entries are stored in copy-on-write pages, and a clone costs only one reference per page.
 
 use alloc::collections::BTreeMap;
 use alloc::rc::Rc;
 use alloc::vec::Vec;
 
-/// A page that has so many entries is cut in two.
+/// A page that reaches this many entries is split in two.
 const PAGE_ENTRIES_MAX: usize = 256;
-/// One that has fewer gives them to the page before it.
+/// A page with fewer entries is merged into the previous page.
 const PAGE_ENTRIES_MIN: usize = PAGE_ENTRIES_MAX / 4;
 
 /// # Invariants
-/// - A page has the entries from its own name up to that of the next page, in their order.
-/// - The first page has no name; all others have `PAGE_ENTRIES_MIN` entries or more.
+/// - A page is keyed by its lower bound, and holds the sorted entries below the next page's bound.
+/// - The first page has the key `None`. All others have at least `PAGE_ENTRIES_MIN` entries.
 #[derive(Clone, Debug)]
 pub(crate) struct PagedMap<K, V> {
     pages: BTreeMap<Option<K>, Rc<Vec<(K, V)>>>,
@@ -33,7 +32,7 @@ impl<K: Copy + Ord, V: Copy> PagedMap<K, V> {
         self.len
     }
 
-    /// What its entries take: a copy keeps as much if all of them change.
+    /// The size of the entries. A clone retains this much memory if every page changes.
     pub(crate) fn bytes(&self) -> usize {
         self.len * size_of::<(K, V)>()
     }
@@ -48,14 +47,14 @@ impl<K: Copy + Ord, V: Copy> PagedMap<K, V> {
         self.pages.values().find_map(|page| page.first()).map(|(key, _)| *key)
     }
 
-    /// The entries behind a key, in their order; all of them if there is none.
+    /// The entries after `last` in key order, or all entries if it is `None`.
     pub(crate) fn behind(&self, last: Option<K>) -> impl Iterator<Item = (K, &V)> {
         let pages = self.pages.range(self.page_of(last)..);
         let entries = pages.flat_map(|(_, page)| page.iter().map(|(key, value)| (*key, value)));
         entries.skip_while(move |(key, _)| Some(*key) <= last)
     }
 
-    /// All keys in their order. Each page is let go of when it was read.
+    /// All keys in order. Each page is released once it has been read.
     pub(crate) fn into_keys(self) -> impl Iterator<Item = K> {
         self.pages.into_values().flat_map(|page| (0..page.len()).map(move |at| page[at].0))
     }
@@ -70,7 +69,7 @@ impl<K: Copy + Ord, V: Copy> PagedMap<K, V> {
         self.len += 1;
         if page.len() >= PAGE_ENTRIES_MAX {
             let upper = page.split_off(PAGE_ENTRIES_MAX / 2);
-            // Where keys only grow, as times do, the lower half never does again.
+            // With ascending keys, such as timestamps, the lower half never grows again.
             page.shrink_to_fit();
             self.pages.insert(Some(upper[0].0), Rc::new(upper));
         }
@@ -92,7 +91,8 @@ impl<K: Copy + Ord, V: Copy> PagedMap<K, V> {
         Some(removed)
     }
 
-    /// Drops as many pages. Whether none is left.
+    /// Drops up to `limit` pages, so that a large map can be freed in steps. Returns true once it finds
+    /// no page left.
     pub(crate) fn dismantle(&mut self, limit: usize) -> bool {
         for _ in 0..limit {
             let Some((_, page)) = self.pages.pop_last() else { return true };

@@ -1,8 +1,8 @@
-//! What members share and strangers lack, and the proofs that are made with it.
+//! The secret keys with which members authenticate each other.
 //!
-//! A proof is an HMAC-SHA256 (RFC 2104) over what is said: it shows that the speaker knows a key
-//! without telling it. Each member has a key of its own that follows from the shared one, so that a
-//! member which joins can be given its own and no more.
+//! A *proof* is an HMAC-SHA256 (RFC 2104) of a message. It shows that the sender knows a key without
+//! revealing it. Each member's key is derived from the shared one, so a joining member can be given
+//! only its own.
 
 use core::fmt;
 
@@ -12,10 +12,10 @@ use crate::identity::MemberId;
 
 /// The length of a key, and of a proof.
 pub const KEY_BYTES: usize = 32;
-/// What the hash takes at a time.
+/// The block size of SHA-256.
 const BLOCK_BYTES: usize = 64;
 
-/// Shows that its maker knows a key.
+/// An HMAC tag, which shows that its sender knows a key.
 pub type Proof = [u8; KEY_BYTES];
 
 /// A key. It is never printed.
@@ -38,31 +38,32 @@ impl fmt::Debug for PeerKey {
 }
 
 impl PeerKey {
-    /// The key that these bytes are; none if there are too few or too many.
+    /// Uses `bytes` as a key. `None` unless their length is `KEY_BYTES`.
     #[must_use]
     pub fn new(bytes: &[u8]) -> Option<Self> {
         bytes.try_into().ok().map(Self)
     }
 
-    /// The key that a text of any length stands for.
+    /// Derives a key from a secret of any length.
     #[must_use]
     pub fn of_text(text: &[u8]) -> Self {
         Self(Sha256::digest(text).into())
     }
 
-    /// One member's own key.
+    /// Derives a member's own key from the shared key.
     #[must_use]
     pub fn of_member(&self, member: MemberId) -> Self {
         Self(self.prove(&[b"member", &member.0.to_le_bytes()]))
     }
 
-    /// For whoever must store it, or give it away.
+    /// The raw secret, for storing it or sending it to a member.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8; KEY_BYTES] {
         &self.0
     }
 
-    /// Shows that the speaker of these parts knows the key.
+    /// The HMAC of `parts`. Each part is length-prefixed, so that their boundaries are authenticated
+    /// too.
     #[must_use]
     pub fn prove(&self, parts: &[&[u8]]) -> Proof {
         let pad = |filler: u8| {
@@ -78,8 +79,8 @@ impl PeerKey {
         pad(0x5c).chain_update(inner.finalize()).finalize().into()
     }
 
-    /// Whether that is the proof for these parts. It takes as long whatever is wrong with it, so
-    /// that nobody finds a proof byte by byte.
+    /// Whether `proof` is the HMAC of `parts`. The comparison takes constant time, so that an attacker
+    /// cannot guess a proof byte by byte.
     #[must_use]
     pub fn accepts(&self, parts: &[&[u8]], proof: &Proof) -> bool {
         let expected = self.prove(parts);

@@ -1,10 +1,9 @@
-//! Bugs that can be planted, to show that the simulator finds them.
+//! Bugs that can be switched on (*planted*), to show that the simulator finds them.
 //!
-//! Where a rule is kept, the code asks whether the bug that breaks it is planted. With the feature
-//! `plants` the simulator chooses one at run time, so that a single build tries them all.
+//! Code that enforces a rule checks whether the bug that breaks the rule is planted. With the feature
+//! `plants`, the simulator chooses a bug at run time, so that one binary can test them all.
 //!
-//! The invariant: without that feature, which no crate turns on by default, the answer is a
-//! constant `false`, and there is nothing that could change it.
+//! Without that feature, which no crate enables by default, every check is the constant `false`.
 
 #[cfg(feature = "plants")]
 use core::sync::atomic::{AtomicU8, Ordering};
@@ -12,7 +11,7 @@ use core::sync::atomic::{AtomicU8, Ordering};
 /// Lists each bug once, for the type and for [`Bug::ALL`].
 macro_rules! bugs {
     ($($(#[$doc:meta])* $bug:ident,)*) => {
-        /// A mistake that this code, or another of its kind, once had.
+        /// A bug that Quorra or a similar system once had.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Bug {
             $($(#[$doc])* $bug,)*
@@ -30,45 +29,45 @@ bugs! {
     PriorTermCommit,
     /// Leaders change members before an entry of their own term is applied (raft-dev, July 2015).
     EarlyChange,
-    /// Leaders commit what is behind a change of the members by the majority before it.
+    /// Leaders commit entries after a membership change with a quorum of the old configuration.
     CommitPastChange,
     /// Leaders answer linearizable reads without asking a majority whether they still lead.
     ReadWithoutQuorum,
-    /// Members apply and show what their own disk may still lose.
+    /// Members apply and serve entries that are not yet durable on their own disk.
     EarlyApply,
-    /// One member's state goes wrong now and then.
+    /// One member's state occasionally diverges.
     DivergentApply,
-    /// The right to a v2 write is not checked where the write stands in the log.
+    /// Permissions for a v2 write are not checked when it is applied.
     UnjudgedWrite,
     /// A checkpoint's chunk takes 16 items before its size is looked at.
     LongChunks,
     /// A checkpoint takes the place of the log without having been read back.
     UnreadCheckpoint,
-    /// A member whose log is empty takes its first members from the flags of a later start.
+    /// A member whose log is empty takes the initial cluster from the flags of a later start.
     LaterFlags,
-    /// A start believes the end of the log that a failed sync has left in the page cache.
+    /// Recovery trusts WAL records that a failed fsync has left only in the page cache.
     TrustedCache,
     /// The cluster's time is the latest that a leader's wall clock ever showed.
     LatestWallClock,
     /// A half-received snapshot stays, and keeps its member from taking checkpoints.
     StaleSnapshot,
-    /// A removed member goes as soon as it knows, whoever may still need its vote.
+    /// A removed member exits as soon as it learns of its removal, although others may need its vote.
     EarlyFarewell,
     /// Heartbeats and votes wait behind entries.
     SharedLane,
-    /// A restart forgets which entries leaders had replaced: they are taken for lost.
+    /// A restart forgets which entries leaders had overwritten, and treats them as lost.
     ForgottenEntries,
-    /// Parts of two members' snapshots of one entry are taken for parts of one.
+    /// Chunks from two members' snapshots of the same index are combined into one file.
     MixedSnapshots,
-    /// A start does not ask how far its log had come.
+    /// Recovery ignores the `mark` file, so a lost end of the WAL goes unnoticed.
     UnnoticedLoss,
-    /// A directory of which only the count of starts is left is taken for a new one.
+    /// A data directory that has lost everything but its incarnation is treated as new.
     ForgottenStart,
-    /// A member votes although others remember more of its log than it holds.
+    /// A member votes although it has lost entries that it acknowledged.
     IncompleteVoter,
     /// A leader backs up entries that are not committed yet.
     UncommittedBackup,
-    /// Retention takes every series with the same cluster ID for its own.
+    /// Backup retention treats every series with the same cluster ID as its own.
     BackupByClusterId,
     /// Retention measures ages with the wall clock.
     WallClockRetention,
@@ -78,49 +77,50 @@ bugs! {
     UnreadableIsAbsent,
     /// A restore to the time of a write leaves that write out.
     RestoreTimeOffByOne,
-    /// A new leader does not give leases their full time.
+    /// A new leader does not give leases their full TTL.
     ShortLeases,
-    /// A member that leads again goes on with the times that it had for leases.
+    /// A re-elected leader reuses the lease deadlines of its earlier term.
     OldLeaseClock,
-    /// A deposed leader revokes leases by its own times (etcd-io/etcd#15247).
+    /// A deposed leader revokes leases by its stale deadlines (etcd-io/etcd#15247).
     StaleRevocation,
     /// A lease is kept alive although its revocation is in the log.
     LateRenewal,
-    /// A compaction takes the removal of a key that happened in its very revision.
+    /// A compaction drops a delete event at exactly the compaction revision.
     LostRemoval,
-    /// A start does not count the newest revision if the store was compacted up to it.
+    /// A restart loses the newest revision if the store was compacted up to it.
     FallenRevision,
-    /// A v3 watch with more to tell than there is room for forgets the rest.
+    /// A v3 watch drops the events that do not fit in the available buffer space.
     LostEvents,
-    /// A v3 watch that is woken is told again what it has heard.
+    /// A v3 watch that is woken resends events that it has already delivered.
     DoubledEvents,
-    /// The changes of a revision come one by one.
+    /// The events of one revision are sent in separate watch responses.
     SplitRevisions,
-    /// A v3 watch is told how far it has come while events are on their way.
+    /// A v3 watch sends a progress notification ahead of pending events.
     EarlyProgress,
-    /// A v3 watch from a coming revision on begins at once.
+    /// A v3 watch with a future start revision begins at once.
     EarlyWatch,
-    /// No right is needed for what a transaction within a transaction does.
+    /// Permissions are not checked in nested transactions.
     UnjudgedNesting,
     /// A key may be attached to a lease whose other keys the caller may not write.
     UnjudgedLease,
-    /// A v3 watch goes on when its user has lost the right to it.
+    /// A v3 watch continues after its user has lost the permission for it.
     UnreviewedWatch,
-    /// A token outlives the password that it was given for.
+    /// A token remains valid after its user's password has changed.
     LastingToken,
-    /// A member that has just started judges a login by its own log alone.
+    /// A member that has just started checks a login against its own, possibly stale, log.
     StaleLogin,
-    /// A member that has just started refuses a token or a write by its own log alone.
+    /// A member that has just started rejects a token or a write based on its own, possibly stale, log.
     StaleRefusal,
-    /// A contender wins when the key in front of his goes, whoever is in front of that.
+    /// A lock or election waiter wins when its predecessor's key is deleted, although older keys
+    /// remain.
     JumpedQueue,
-    /// A lock is granted to a contender whose lease has ended while he waited.
+    /// A lock is granted to a waiter whose lease has expired in the meantime.
     ExpiredLock,
-    /// A leader whose key has gone may still proclaim.
+    /// The leader of an Election can still proclaim after its key was deleted.
     DeposedLeader,
     /// A snapshot has the leases of the moment when they are written, not those of its revision.
     LateLeases,
-    /// A restore does not ask how far the history was compacted.
+    /// A restore ignores the compaction revision.
     UncompactedRestore,
     /// A leader raises the format level although some members do not support it.
     UngatedLevel,
@@ -144,7 +144,7 @@ bugs! {
     EarlyRepairRead,
     /// A repair deletes the state that it replaces, instead of setting it aside.
     DiscardedState,
-    /// A salvage claims to have the entries behind the damage.
+    /// A salvage claims to have the entries after the damage.
     HopefulSalvage,
     /// A finished import does not raise its fence again after it was disarmed.
     TrustedFence,
@@ -162,7 +162,7 @@ bugs! {
     UnnoticedAbort,
     /// `member retire` skips members that have never started, because they have no name.
     RetireSkipsUnstarted,
-    /// An empty member bootstraps although it must hear from all members, and some are silent.
+    /// An empty member that must hear from all members bootstraps although some are unreachable.
     SilenceMeansNew,
     /// A rejoining member removes a member of the same name at other peer URLs.
     RejoinRemovesNamesake,
@@ -193,7 +193,7 @@ bugs! {
 }
 
 impl Bug {
-    /// Whether the code is to make this mistake.
+    /// Whether this bug is switched on.
     #[inline(always)]
     #[must_use]
     pub fn is_planted(self) -> bool {

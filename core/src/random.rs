@@ -1,4 +1,4 @@
-//! Chance as an input: a small seeded generator that its owner carries along.
+//! A small seeded random number generator, which keeps the core deterministic.
 
 /// SplitMix64 (Steele, Lea, Flood 2014): one word of state, every seed is a good one.
 ///
@@ -7,7 +7,7 @@
 pub struct Random(u64);
 
 impl Random {
-    /// A generator whose whole future is fixed by `seed`.
+    /// A generator whose sequence is determined by `seed`.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(seed)

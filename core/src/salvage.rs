@@ -164,8 +164,8 @@ fn recover(
     let member = scan.identity.map(|it| it.member).or_else(|| note?.member);
     // What a sole voter has written to its disk is committed.
     let is_alone = member.is_some_and(|own| state.configuration().voters == [own].into());
-    // The held entries begin the log that the last intact header describes, also if later ones are
-    // damaged. If the log went on behind that header, a lost record may have replaced them.
+    // The held entries are a prefix of the log as of the last intact header, even if later entries are
+    // damaged. If the log continued after that header, a lost record may have overwritten them.
     let is_current = scan.last == last;
     if unconfirmed.is_empty() && (is_alone || is_current) {
         unconfirmed = scan.held.into();

@@ -1,7 +1,7 @@
-//! Time as the core knows it: two numbers that its driver hands in with every input.
+//! The monotonic and wall-clock times that the driver passes to the core with every input.
 //!
-//! Monotonic time drives timeouts and never reaches the state machine. The time of day reaches it
-//! only as a stamp that the leader put into a log entry, so that every member sees the same one.
+//! Monotonic time drives timeouts and never reaches the state machine. Wall-clock time reaches it only
+//! as a timestamp that the leader put in a log entry, so that every member sees the same value.
 
 use core::fmt;
 use core::ops::{Add, Sub};
@@ -20,7 +20,8 @@ impl Instant {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 
-    /// The earliest of those that are set, and come before the end of time.
+    /// The earliest of the given times. `None` and `Instant(u64::MAX)` both mean never, and are
+    /// ignored.
     #[inline]
     #[must_use]
     pub fn earliest(times: &[Option<Self>]) -> Option<Self> {
@@ -28,7 +29,7 @@ impl Instant {
         Some(never.or_earlier(times)).filter(|earliest| *earliest != never)
     }
 
-    /// The earliest of this and of those others that are set.
+    /// The earliest of `self` and the times in `others`.
     #[inline]
     #[must_use]
     pub fn or_earlier(self, others: &[Option<Self>]) -> Self {
@@ -39,7 +40,7 @@ impl Instant {
 impl Add<Duration> for Instant {
     type Output = Self;
 
-    /// Saturates at the end of time.
+    /// Saturates at `u64::MAX`.
     fn add(self, duration: Duration) -> Self {
         Self(self.0.saturating_add(u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)))
     }
@@ -48,7 +49,7 @@ impl Add<Duration> for Instant {
 impl Sub<Duration> for Instant {
     type Output = Self;
 
-    /// Saturates at the start of time.
+    /// Saturates at zero.
     fn sub(self, duration: Duration) -> Self {
         Self(self.0.saturating_sub(u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)))
     }
@@ -63,7 +64,7 @@ pub struct WallTime(pub i64);
 impl Add<Duration> for WallTime {
     type Output = Self;
 
-    /// Saturates at the end of time.
+    /// Saturates at `i64::MAX`.
     fn add(self, duration: Duration) -> Self {
         Self(self.0.saturating_add(i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)))
     }
@@ -72,7 +73,7 @@ impl Add<Duration> for WallTime {
 impl Sub<Duration> for WallTime {
     type Output = Self;
 
-    /// Saturates at the start of time.
+    /// Saturates at `i64::MIN`.
     fn sub(self, duration: Duration) -> Self {
         Self(self.0.saturating_sub(i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)))
     }
@@ -89,6 +90,6 @@ impl fmt::Display for WallTime {
 pub struct Now {
     /// For timeouts. Never goes back.
     pub monotonic: Instant,
-    /// May jump, stand still and run back: stamps in log entries only lean on it.
+    /// May jump, stop or run backwards, so the timestamps in log entries use it only as a guide.
     pub wall: WallTime,
 }
