@@ -1,14 +1,15 @@
-//! A snapshot on its way in: verified and written as it comes. Module `loading` makes a state of it.
+//! Receives a snapshot, verifying and writing each chunk as it arrives. Module `loading` then builds the
+//! state.
 //!
-//! Chunks are taken in order; anything else is answered with how much is there, and the leader goes
-//! on from that. Only what is on disk is answered for, so that the leader's window bounds what
-//! waits here, however slow the disk. The file gets its name only when every byte of it is here and
-//! its own checksums hold, so an interrupted transfer leaves nothing that could be taken for a
-//! checkpoint. It becomes the state only when it was read back, because the log goes with the old one.
+//! Chunks are accepted only in order. Any other chunk is answered with the current offset, from which the
+//! leader resumes. Only bytes on disk are acknowledged, so the leader's window bounds the memory used here,
+//! however slow the disk is. The file is published only when it is complete and its checksums match, so an
+//! interrupted transfer leaves nothing that looks like a checkpoint. It replaces the state only after it has
+//! been read back, because the log is discarded with the old state.
 //!
-//! A snapshot is received from one sender: the checkpoints that two members take of one state hold
-//! the same in different bytes, so their parts do not fit together. What is half there goes when it
-//! has become useless: the log has come further, somebody else leads, or nothing comes any more.
+//! All chunks must come from one sender, because two members may encode the same state in different bytes. A
+//! partial file is removed when the commit index reaches the snapshot, the leader changes, or the transfer
+//! times out.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -26,13 +27,13 @@ use crate::store::State;
 use crate::store::checkpoint::{Remains, Verifier};
 use crate::time::{Duration, Instant};
 
-/// After this much silence a snapshot is given up: its sender has done so long before.
+/// A snapshot is abandoned after this long without a chunk. The sender times out much earlier.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(60);
 
-/// What a snapshot is received for.
+/// The parameters of the member that receives a snapshot.
 #[derive(Clone, Copy)]
 pub(crate) struct Destination {
-    /// The only cluster whose state is taken.
+    /// A snapshot of any other cluster is rejected.
     pub(crate) cluster: ClusterId,
     /// The v3 revision of the state that it is going to replace.
     pub(crate) revision: i64,
@@ -57,22 +58,22 @@ pub(crate) struct Inbound {
 
 enum Stage {
     Receiving(Box<Verifier>),
-    /// Everything is here; the disk is to make it durable. Holds the state's placeholder.
+    /// The file is complete and is being published. Holds the state's placeholder.
     Publishing(Box<State>),
 }
 
-/// What became of a chunk.
+/// The outcome of receiving a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Taken {
-    /// It is on its way to the disk.
+    /// The chunk was accepted and submitted to the disk.
     Whole,
-    /// It was not the next one; so much is on disk.
+    /// The chunk was out of order or invalid, and was ignored. Holds the number of bytes on disk.
     Not(u64),
     /// The snapshot cannot be used and must be dropped.
     Unusable,
 }
 
-/// How far a member has come with a snapshot from the leader.
+/// A member's progress in receiving a snapshot from the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Installation {
     /// The last entry that the snapshot covers.
@@ -97,7 +98,7 @@ impl Installed {
         SnapshotId { index: self.at.index, term: self.at.term }
     }
 
-    /// Its file.
+    /// The snapshot's checkpoint file.
     pub(crate) fn published(&self) -> Published {
         Published { at: self.at, bytes: self.bytes }
     }
@@ -144,20 +145,21 @@ impl Inbound {
         self.attempt
     }
 
-    /// Whether a chunk belongs to what is received here. Once that is complete it does not matter
-    /// who else sends the same state.
+    /// Whether a chunk belongs to this transfer. Once the transfer is complete, the same snapshot from
+    /// another sender also matches.
     pub(crate) fn owns(&self, from: MemberId, chunk: &SnapshotChunk) -> bool {
         let is_same_file =
             (self.from, self.total) == (from, chunk.total) || Bug::MixedSnapshots.is_planted();
         self.snapshot == chunk.snapshot && (is_same_file || self.is_complete())
     }
 
-    /// Whether everything is here, and nobody has to send any more of it.
+    /// Whether all bytes have arrived.
     pub(crate) fn is_complete(&self) -> bool {
         matches!(self.stage, Stage::Publishing(_)) || self.is_founding()
     }
 
-    /// Whether the rest need not come any more, or will not.
+    /// Whether an incomplete transfer should be abandoned: the snapshot is stale, the leader has changed, or
+    /// the transfer has timed out.
     pub(crate) fn is_useless(
         &self,
         now: Instant,
@@ -170,12 +172,12 @@ impl Inbound {
         !self.is_complete() && (is_passed || is_deposed || now >= self.gives_up_at())
     }
 
-    /// When silence makes it useless.
+    /// When the transfer times out unless another chunk arrives.
     pub(crate) fn gives_up_at(&self) -> Instant {
         self.heard_at + GIVE_UP_AFTER
     }
 
-    /// Takes a chunk; its answer waits for the disk.
+    /// Takes a chunk. An accepted chunk is acknowledged only when it is on disk.
     pub(crate) fn on_chunk(
         &mut self,
         now: Instant,
@@ -201,18 +203,18 @@ impl Inbound {
         Taken::Whole
     }
 
-    /// This much is on disk.
+    /// Records that the first `written` bytes are on disk.
     pub(crate) fn on_written(&mut self, written: u64) {
         assert!(self.written <= written && written <= self.received, "the lane is in order");
         self.written = written;
     }
 
-    /// Whether everything is here, and [`Self::complete`] is due.
+    /// Whether all bytes have arrived, and [`Self::complete`] is due.
     pub(crate) fn is_founding(&self) -> bool {
         matches!(self.stage, Stage::Receiving(_)) && self.received == self.total
     }
 
-    /// Finishes the verification, and gives the file its name. None if the snapshot cannot be used.
+    /// Finishes the verification and publishes the file. None if the snapshot cannot be used.
     pub(crate) fn complete(
         &mut self,
         accepts: impl FnOnce(&Remains, Position) -> bool,
@@ -235,7 +237,7 @@ impl Inbound {
         Some(remains)
     }
 
-    /// Its file, once that has its name.
+    /// The snapshot's checkpoint file, which exists once it is published.
     pub(crate) fn published(&self) -> Published {
         let at = Position { term: self.snapshot.term, index: self.snapshot.index };
         Published { at, bytes: self.total }
@@ -248,7 +250,7 @@ impl Inbound {
         Some(Installed { at, bytes, placeholder })
     }
 
-    /// Drops what has arrived.
+    /// Removes the file of this transfer.
     pub(crate) fn abandon(self, bulk: &mut BulkLane, effects: &mut Effects) {
         bulk.submit(Purpose::Removal, Vec::from([DiskOp::Remove(self.file())]), effects);
     }

@@ -15,7 +15,7 @@ use crate::store::checkpoint::Loader;
 use crate::time::{Duration, Instant};
 
 const CHUNKS_PER_READ: u64 = 4;
-/// A read can fail for a passing reason, such as a lack of file descriptors.
+/// A read can fail transiently, for example for lack of file descriptors.
 const READ_ATTEMPTS: u32 = 5;
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 

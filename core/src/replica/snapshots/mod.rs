@@ -1,4 +1,4 @@
-//! Snapshots of the state: out to followers that the log no longer reaches, and in from the leader.
+//! Snapshot transfers: sending to followers that need compacted entries, and receiving from the leader.
 
 pub(super) mod inbound;
 pub(super) mod loading;

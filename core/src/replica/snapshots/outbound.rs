@@ -1,14 +1,13 @@
-//! Snapshots on their way to followers that the log no longer reaches.
+//! Sends snapshots to followers that need compacted entries.
 //!
-//! A follower is sent the newest published checkpoint file, read back from disk in parts, a
-//! [`Window`] of them at a time. What the follower tells it has, without a gap, moves the window: forward, or
-//! back when it had to begin again. Silence makes the leader send the same parts again, each time
-//! after waiting twice as long, so that a slow link is not filled with repeats; much silence makes
-//! it give up, and Raft probes anew.
+//! A follower is sent the newest published checkpoint file, read from disk in parts, a [`Window`] of them at
+//! a time. Its cumulative acknowledgements move the window forward, or back if it had to start over. Without
+//! progress the leader retransmits, with exponential backoff so that a slow link does not fill with
+//! duplicates. After a long time without a response it gives up, and Raft probes the follower again.
 //!
-//! What follows the snapshot must still be in the log when the follower has it, or it would need the
-//! next snapshot, and so on for as long as clients write. So that is kept for as long as the follower
-//! comes nearer.
+//! The entries after the snapshot must still be in the log when the follower has installed it. Otherwise it
+//! would need another snapshot, and so on for as long as clients write. So those entries are retained while
+//! the follower makes progress.
 
 use alloc::collections::BTreeMap;
 
@@ -22,13 +21,14 @@ use crate::raft::{Index, Position, SnapshotChunk, SnapshotId};
 use crate::replica::{Effect, Effects, ReadId};
 use crate::time::{Duration, Instant};
 
-/// After this much silence, at the least, the unconfirmed parts are sent again.
+/// The minimum retransmission timeout.
 const PATIENCE_MIN: Duration = Duration::from_secs(1);
-/// After this much silence the transfer is given up.
+/// A transfer is abandoned after this long without a response.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
-/// For so long what follows a snapshot is kept for a follower that comes no nearer (etcd).
+/// How long the entries after a snapshot are retained for a follower that makes no progress (as in etcd).
 const KEPT_FOR: Duration = Duration::from_secs(30);
-/// The follower also gets the time to load the snapshot at this rate, when it takes only few entries.
+/// The retention is extended by the time to load the snapshot at this rate, because a follower accepts few
+/// entries while it loads.
 const LOADED_BYTES_PER_SECOND: u64 = 50 << 20;
 
 /// A published checkpoint.
@@ -47,18 +47,19 @@ impl Published {
 struct Transfer {
     source: Published,
     received: u64,
-    /// What the follower last said it has: less than `received` if that answer came late, or if it
-    /// began again.
+    /// The follower's last acknowledgement. It is below `received` if it was delayed, or if the follower
+    /// started over.
     told: u64,
     asked: u64,
     heard_at: Instant,
     /// When the window last moved, or was last sent again.
     moved_at: Instant,
-    /// How long the window may stand still before it is sent again.
+    /// The retransmission timeout.
     patience: Duration,
-    /// Whether it was sent again since it last moved.
+    /// Whether the window was retransmitted since it last moved.
     repeated: bool,
-    /// How far it had been sent before that. Up to here, a repeated response may be due to a repeated part.
+    /// The offset reached before the last retransmission. Up to here, a duplicate acknowledgement may be due
+    /// to a duplicate part.
     repeated_up_to: Option<u64>,
     window: Window,
 }
@@ -79,8 +80,8 @@ impl Transfer {
         }
     }
 
-    /// The follower has this much. As much as before means that it heard something else than the
-    /// next part, which may be lost: that is sent again at once, if it was not already.
+    /// Handles an acknowledgement. A duplicate one suggests that the next part was lost, and triggers a fast
+    /// retransmit unless an earlier retransmission explains it.
     fn on_received(&mut self, now: Instant, received: u64, part_bytes: u64) {
         self.heard_at = now;
         if received > self.source.bytes {
@@ -102,8 +103,8 @@ impl Transfer {
         self.moved_at = now;
     }
 
-    /// What was sent may be lost: it is sent again. A follower that has everything and says no more
-    /// is asked by a part from the start, which it needs to answer.
+    /// Retransmits from the last acknowledged offset. If the follower has acknowledged everything and then
+    /// gone quiet, the first parts are sent again to make it respond.
     fn send_again(&mut self, now: Instant) {
         self.received = if self.told == self.source.bytes { 0 } else { self.told };
         (self.repeated_up_to, self.window) = (Some(self.asked), Window::new());
@@ -124,7 +125,7 @@ impl Transfer {
 /// A follower that was sent a snapshot, and catches up from there.
 struct Following {
     behind: Position,
-    /// How far its log matched when that was last looked at.
+    /// Its match index at the last review.
     matched: Index,
     until: Instant,
 }
@@ -154,8 +155,8 @@ impl Outbound {
         }
     }
 
-    /// Raft wants a follower to have a snapshot: a transfer that already runs goes on, with what
-    /// may have been lost.
+    /// Starts a transfer to a follower. If one is already running, retransmits its unacknowledged parts
+    /// instead.
     pub(crate) fn begin(&mut self, now: Instant, to: MemberId, source: Published) {
         self.transfers
             .entry(to)
@@ -163,7 +164,7 @@ impl Outbound {
             .or_insert_with(|| Transfer::new(source, now));
     }
 
-    /// A follower is there again: what may be lost is sent again at once, however long it was away.
+    /// A follower has reconnected: retransmits at once and resets the backoff.
     pub(crate) fn came_back(&mut self, now: Instant, from: MemberId) {
         if let Some(transfer) = self.transfers.get_mut(&from) {
             transfer.send_again(now);
@@ -180,20 +181,21 @@ impl Outbound {
         self.ready.clear();
     }
 
-    /// Whether a follower is being sent something.
+    /// Whether a transfer to this follower is running.
     pub(crate) fn is_sending_to(&self, to: MemberId) -> bool {
         self.transfers.contains_key(&to)
     }
 
-    /// The oldest entry behind which the log is still needed by somebody who is sent a snapshot, or
-    /// has just been, of those behind which it may stay.
+    /// The oldest snapshot position after which a receiving or catching-up follower still needs the log. Only
+    /// positions that satisfy `may_stay` count.
     pub(crate) fn needed_behind(&self, may_stay: impl Fn(&Position) -> bool) -> Option<Position> {
         let sent = self.transfers.values().map(|transfer| transfer.source.at);
         let following = self.following.values().map(|following| following.behind);
         sent.chain(following).filter(may_stay).min()
     }
 
-    /// Forgets followers that come no nearer, and those whose log has come as far as `recent`.
+    /// Stops retaining entries for followers that make no progress, or whose match index has reached
+    /// `recent`.
     pub(crate) fn review(
         &mut self,
         now: Instant,
@@ -216,7 +218,7 @@ impl Outbound {
         sources.any(|index| File::Checkpoint(index) == file)
     }
 
-    /// Asks the disk for what the windows have room for.
+    /// Requests disk reads to fill the window of each transfer.
     pub(crate) fn read_ahead(&mut self, next_read: &mut u64, effects: &mut Effects) {
         for (to, transfer) in &mut self.transfers {
             let window = transfer.window.parts * self.part_bytes;
@@ -248,14 +250,14 @@ impl Outbound {
         }
     }
 
-    /// The next chunk to send, in the order in which they were asked of the disk.
+    /// The next chunk to send, in the order in which the reads were requested.
     pub(crate) fn next_chunk(&mut self) -> Option<(MemberId, SnapshotChunk)> {
         self.ready.retain(|_, (to, _)| self.transfers.contains_key(to));
         let first = self.ready.first_entry()?;
         self.reads.range(..first.key()).next().is_none().then(|| first.remove())
     }
 
-    /// A part could not be read: the transfer cannot go on.
+    /// Ends the transfer whose part could not be read, and returns its follower.
     pub(crate) fn on_read_failed(&mut self, id: ReadId) -> Option<MemberId> {
         let (to, snapshot, _) = self.reads.remove(&id)?;
         self.transfers.get(&to).filter(|transfer| transfer.source.id() == snapshot)?;
@@ -287,7 +289,8 @@ impl Outbound {
         }
     }
 
-    /// Time has passed: unconfirmed parts are sent again, silent transfers are given up.
+    /// Retransmits unacknowledged parts and abandons timed-out transfers. Returns the followers of those
+    /// transfers.
     pub(crate) fn tick(&mut self, now: Instant) -> alloc::vec::Vec<MemberId> {
         let gone = self.transfers.extract_if(.., |_, transfer| transfer.gives_up_at() <= now);
         let gone = gone.map(|(to, _)| to).collect();

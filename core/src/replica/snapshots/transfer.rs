@@ -1,4 +1,4 @@
-//! Checkpoints on their way: to this disk, to followers, and from the leader.
+//! Coordinates writing checkpoints, sending them to followers, and receiving snapshots from the leader.
 
 use bytes::Bytes;
 
@@ -45,8 +45,8 @@ impl Transfers {
         self.inbound.as_ref()
     }
 
-    /// A follower needs a snapshot. There is none to send without a checkpoint, or if that may be of
-    /// a wrong state.
+    /// Starts sending a snapshot to a follower. Reports a failure to Raft if there is no checkpoint, or if
+    /// this member is fenced, so that its checkpoint may be corrupt.
     pub(crate) fn begin_outbound(&mut self, now: Instant, to: MemberId, raft: &mut Raft) {
         match self.checkpoints.published().filter(|_| raft.fenced_at().is_none()) {
             Some(published) => self.outbound.begin(now, to, published),
@@ -54,8 +54,8 @@ impl Transfers {
         }
     }
 
-    /// A follower's state is to be replaced by a newer one than that at `behind`. False if there is
-    /// none yet; one will be made.
+    /// Sends a follower a snapshot newer than `behind`, to replace its state. If there is none yet, requests
+    /// a checkpoint and returns false.
     pub(crate) fn send_newer(&mut self, now: Instant, to: MemberId, behind: Index) -> bool {
         let published = self.checkpoints.published().filter(|found| found.at.index > behind);
         match published {
@@ -69,7 +69,8 @@ impl Transfers {
         true
     }
 
-    /// A part of a snapshot was read back from disk: it is sent on.
+    /// Sends a part of a snapshot that was read from disk. A failed read ends the transfer and requests a new
+    /// checkpoint.
     pub(crate) fn on_read(
         &mut self,
         id: ReadId,
@@ -92,7 +93,7 @@ impl Transfers {
         }
     }
 
-    /// A follower tells how much it has, or that it wants no more.
+    /// Handles a follower's response: the number of bytes that it has, or None to end the transfer.
     pub(crate) fn on_answer(
         &mut self,
         now: Instant,
@@ -104,7 +105,7 @@ impl Transfers {
         match received {
             Some(received) => self.outbound.on_received(now, from, snapshot, received),
             None => {
-                // Perhaps the file is damaged: the next one who needs a snapshot gets another.
+                // The follower may have rejected a damaged file, so write a new one for the next transfer.
                 if raft.match_index(from).is_some_and(|index| index < snapshot.index) {
                     self.checkpoints.want();
                 }
@@ -114,7 +115,7 @@ impl Transfers {
         }
     }
 
-    /// Time has passed.
+    /// Runs the timers of outbound transfers, and reports those that have timed out to Raft.
     pub(crate) fn tick(&mut self, now: Instant, raft: &mut Raft) {
         for to in self.outbound.tick(now) {
             raft.snapshot_sent(to, None);
@@ -168,7 +169,8 @@ impl Transfers {
         Some(outcome)
     }
 
-    /// So much of what the leader sends is on disk: what to tell it, unless that was given up.
+    /// Records that `written` bytes of the inbound snapshot are on disk. Returns the acknowledgement for the
+    /// leader, unless the attempt was abandoned or nothing is written yet.
     pub(crate) fn on_written(
         &mut self,
         attempt: Attempt,
@@ -179,7 +181,7 @@ impl Transfers {
         (written > 0).then(|| (inbound.snapshot(), written))
     }
 
-    /// The received snapshot that has its name on disk now, and is to be read back.
+    /// The published file of this attempt, for verification. None if the attempt was abandoned.
     pub(crate) fn named(&self, attempt: Attempt) -> Option<Published> {
         let inbound = self.inbound.as_ref().filter(|inbound| inbound.attempt() == attempt)?;
         Some(inbound.published())
@@ -191,14 +193,14 @@ impl Transfers {
         inbound.into_installed()
     }
 
-    /// Gives up what was being received.
+    /// Abandons the inbound snapshot.
     pub(crate) fn drop_inbound(&mut self, bulk: &mut BulkLane, effects: &mut Effects) {
         if let Some(inbound) = self.inbound.take() {
             inbound.abandon(bulk, effects);
         }
     }
 
-    /// Gives up what was being received once it is of no use.
+    /// Abandons the inbound snapshot if it is stale or has timed out, or if the leader has changed.
     pub(crate) fn review_inbound(
         &mut self,
         now: Instant,
@@ -212,8 +214,10 @@ impl Transfers {
         }
     }
 
-    /// Begins or continues a checkpoint, and removes what is superseded. A received snapshot that
-    /// is getting its name comes first: both could be of one index, and one file.
+    /// Begins or continues a checkpoint, and removes superseded files.
+    ///
+    /// No checkpoint begins while a received snapshot is being published, because both could have the same
+    /// index and thus the same file name.
     pub(crate) fn advance(
         &mut self,
         now: Instant,
@@ -232,7 +236,7 @@ impl Transfers {
         self.checkpoints.remove_superseded(|file| outbound.is_sending(file), bulk, effects);
     }
 
-    /// Whether a checkpoint, or the state of a snapshot, could go on at once.
+    /// Whether a checkpoint can continue, or a received snapshot can be completed, without waiting.
     pub(crate) fn has_work(&self, bulk: &BulkLane) -> bool {
         let is_founding = self.inbound.as_ref().is_some_and(Inbound::is_founding);
         is_founding && !self.is_held_back || self.checkpoints.has_work(bulk)

@@ -22,7 +22,8 @@ impl Storage {
         self.kept_for_backup = wanted.filter(fits).min();
     }
 
-    /// Asks for about so many bytes of the WAL. None if it no longer holds the entry.
+    /// Starts a read of about `bytes` of the WAL, beginning at entry `from`. None if the WAL no longer holds
+    /// it.
     pub(in crate::replica) fn read_entries(
         &mut self,
         from: Index,
@@ -45,7 +46,8 @@ impl Storage {
         bytes.ok().and_then(|bytes| self.log.wal.decode(read, bytes, from).ok()).unwrap_or_default()
     }
 
-    /// The newest checkpoint, if it includes this entry. Otherwise a new one is taken.
+    /// Returns the index of the newest checkpoint if it includes this entry. Otherwise requests a new
+    /// checkpoint.
     pub(in crate::replica) fn checkpoint_reaching(&mut self, index: Index) -> Option<Index> {
         let checkpoints = &mut self.transfers.checkpoints;
         let newest = checkpoints.published().map(|it| it.at.index).filter(|it| *it >= index);

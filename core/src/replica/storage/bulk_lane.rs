@@ -1,4 +1,5 @@
-//! The bulk lane: large writes that no client waits for, and what each of them was for.
+//! The bulk lane: the disk queue for large writes that no client waits for. It tracks the purpose of each
+//! batch.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -6,31 +7,31 @@ use alloc::vec::Vec;
 use crate::disk::{DiskOp, Lane, Ticket};
 use crate::replica::{Effect, Effects};
 
-/// Tells one reception of a snapshot from another of the same snapshot: the disk may still answer for an earlier
-/// one that was given up. Counts up from the start of the process.
+/// Identifies one attempt to receive a snapshot, because disk completions may still arrive for an abandoned
+/// attempt at the same snapshot. Counts up from the start of the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Attempt(pub(in crate::replica) u64);
 
 /// What a batch of the bulk lane is for: decides what follows when it is durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// Space for the log.
+    /// Preallocates WAL space.
     Prepare,
     /// A part of the checkpoint that is being taken.
     Checkpoint,
     /// The checkpoint that is being taken is complete.
     CheckpointPublished,
-    /// The snapshot that the leader sends, up to so many bytes.
+    /// Writes the leader's snapshot up to this byte offset.
     Received(Attempt, u64),
     /// The snapshot that the leader sent is complete.
     ReceivedPublished(Attempt),
     /// The copy of an outvoted state.
     Outvoted,
-    /// Files that are no longer needed.
+    /// Removes files that are no longer needed.
     Removal,
-    /// What the log is known to hold.
+    /// Updates the `mark` file.
     Note,
-    /// Whether there is space.
+    /// Checks for free disk space.
     Room,
 }
 
@@ -62,13 +63,13 @@ impl BulkLane {
         self.flight.iter().filter(|(_, other)| *other == purpose).count()
     }
 
-    /// The next purpose that is fulfilled by this ticket's durability.
+    /// Pops the oldest batch up to `ticket`, which has become durable, and returns its purpose.
     pub(crate) fn durable(&mut self, ticket: Ticket) -> Option<Purpose> {
         assert!(ticket < self.next, "a disk answers only what it was asked");
         self.flight.pop_front_if(|(first, _)| *first <= ticket).map(|(_, purpose)| purpose)
     }
 
-    /// What the batch of this ticket was for; it failed, those before it are durable.
+    /// Removes the failed batch with this ticket and returns its purpose. Earlier batches are durable.
     pub(crate) fn failed(&mut self, ticket: Ticket) -> Option<Purpose> {
         let position = self.flight.iter().position(|(other, _)| *other == ticket)?;
         self.flight.remove(position).map(|(_, purpose)| purpose)

@@ -1,9 +1,8 @@
-//! Taking checkpoints: when, how fast, and what may be forgotten afterwards.
+//! Schedules and writes checkpoints, and removes the superseded ones.
 //!
-//! A checkpoint is due when it would make a restart much shorter: see module `restart_cost`.
-//! It is pulled from the state
-//! in chunks while commands go on being applied, at most two chunks ahead of the disk. Only when
-//! the whole file was read back may the log below it go, and the checkpoint before it.
+//! A checkpoint is due when it would make a restart much shorter: see module `restart_cost`. The state is
+//! serialized in chunks, at most two ahead of the disk, while commands continue to be applied. The covered
+//! WAL and the previous checkpoint may be removed only after the whole file has been read back and verified.
 
 use alloc::vec::Vec;
 
@@ -17,43 +16,44 @@ use crate::store::State;
 use crate::store::checkpoint::Writer;
 use crate::time::{Duration, Instant};
 
-/// Chunks that may be on their way to the disk.
+/// The maximum number of chunks that are submitted but not yet written.
 const CHUNKS_IN_FLIGHT_MAX: usize = 2;
-/// How long to wait before another checkpoint takes the place of one that could not be read back.
+/// The retry delay after a checkpoint has failed verification.
 const RETRY_AFTER: Duration = Duration::from_secs(30);
-/// How long to wait after one that found no space.
+/// The delay between checkpoint attempts while the disk is full or low on space.
 const FULL_RETRY: Duration = Duration::from_secs(1);
-/// When space is short a checkpoint is due that frees a part of the usual log: one in so many.
+/// When disk space is low, an early checkpoint must free more than `log_bytes_min` divided by this.
 const SHORT_PART: u64 = 32;
 
-/// So many times what makes a checkpoint due is kept of the log for a follower that is sent one.
+/// Limits the WAL retained for a follower that receives a snapshot, as a multiple of `log_bytes_min` or of
+/// the checkpoint's size, whichever is larger.
 const KEPT_TIMES: u64 = 4;
 
 /// What decides whether a checkpoint is due, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
-    /// The log behind the last checkpoint.
+    /// The size of the WAL after the last checkpoint.
     pub(crate) log: u64,
-    /// What log and checkpoint take on disk.
+    /// The disk usage of the WAL and the checkpoint.
     pub(crate) disk: u64,
-    /// The disk has no room for much more.
+    /// Disk space is low.
     pub(crate) is_short: bool,
 }
 
 /// # Invariants
 /// - At most one checkpoint is being taken.
-/// - `published` was read back from the disk, and only grows.
+/// - `published` was read back from the disk, and its index never decreases.
 pub(crate) struct Checkpoints {
     log_bytes_min: u64,
     chunk_bytes: usize,
-    /// Somebody needs a newer one, however short the log.
+    /// A new checkpoint was requested, regardless of the size of the WAL.
     is_wanted: bool,
     not_before: Instant,
     taking: Option<Taking>,
     /// The index of a checkpoint, and the size of the state in it.
     measured: (Index, u64),
     published: Option<Published>,
-    /// Older files, to be removed when nobody reads them any more.
+    /// Older checkpoint files, which are removed once no transfer reads them.
     superseded: Vec<File>,
 }
 
@@ -66,8 +66,8 @@ struct Taking {
 }
 
 impl Checkpoints {
-    /// What recovery found. One is due when the log exceeds the first size; the second one fills a
-    /// chunk of it.
+    /// Starts with the files that recovery found. A routine checkpoint must replace more than
+    /// `log_bytes_min`, and is written in chunks of `chunk_bytes`.
     pub(crate) fn new(
         (log_bytes_min, chunk_bytes): (u64, usize),
         published: Option<Published>,
@@ -91,12 +91,12 @@ impl Checkpoints {
         self.published
     }
 
-    /// Where the newest complete checkpoint stands, or the start of the log.
+    /// The log position of the newest complete checkpoint, or the start of the log if there is none.
     pub(crate) fn base(&self) -> Position {
         self.published.map(|published| published.at).unwrap_or_default()
     }
 
-    /// What the newest complete checkpoint takes on disk.
+    /// The file size of the newest complete checkpoint.
     pub(crate) fn disk_bytes(&self) -> u64 {
         self.published.map_or(0, |published| published.bytes)
     }
@@ -106,13 +106,13 @@ impl Checkpoints {
         self.taking.as_ref().map(|taking| Published { at: taking.at, bytes: taking.offset })
     }
 
-    /// How much of the log may be kept for somebody who is sent a checkpoint, in bytes.
+    /// How many bytes of WAL may be retained for a follower that receives a snapshot.
     pub(crate) fn kept_bytes_max(&self) -> u64 {
         KEPT_TIMES * self.log_bytes_min.max(self.disk_bytes())
     }
 
-    /// One is due as soon as there is something new to cover. Whether that is news: none was wanted
-    /// or under way.
+    /// Requests a checkpoint as soon as there is a new entry to cover. Returns false if one was already
+    /// requested or in progress.
     pub(crate) fn want(&mut self) -> bool {
         let is_news = !self.is_wanted && self.taking.is_none();
         self.is_wanted |= is_news;
@@ -134,7 +134,8 @@ impl Checkpoints {
             load.is_short && freed > (self.log_bytes_min / SHORT_PART).max(state.bytes() / 2);
         let base = self.base().index;
         if self.measured.0 != base && !state.is_placeholder() {
-            // It was found at the start, or received. Its file also holds v2's events, which the state does not count.
+            // The checkpoint was found at startup or received, so its state was never measured. Its file also
+            // holds v2's events, which the state's size does not include.
             self.measured = (base, self.disk_bytes().min(state.bytes()));
         }
         let restart = RestartCost {
@@ -193,8 +194,10 @@ impl Checkpoints {
         }
     }
 
-    /// Whether [`Self::advance`] has something to do now. Chunks wait for their file, and its name
-    /// waits for all of them: whatever fails on a full disk, no part of a file is published.
+    /// Whether [`Self::advance`] has something to do now.
+    ///
+    /// The first chunk waits until the file is created, and publishing waits for all chunks. So a partial
+    /// file is never published, whichever operation fails on a full disk.
     pub(crate) fn has_work(&self, bulk: &BulkLane) -> bool {
         self.taking.as_ref().is_some_and(|taking| {
             let waits = taking.offset == 0 || taking.writer.is_complete();
@@ -203,25 +206,25 @@ impl Checkpoints {
         })
     }
 
-    /// Whether a checkpoint is being pulled from the state. Only one can be at a time.
+    /// Whether the state is being serialized into a checkpoint. The state supports one writer at a time.
     pub(crate) fn is_writing(&self) -> bool {
         self.taking.as_ref().is_some_and(|taking| !taking.complete)
     }
 
-    /// Whether the checkpoint is complete, but was not read back yet: it cannot be given up.
+    /// Whether the checkpoint is fully written but not yet verified. It must not be abandoned at this stage.
     pub(crate) fn is_publishing(&self) -> bool {
         self.taking.as_ref().is_some_and(|taking| taking.complete)
     }
 
-    /// The checkpoint that was taken has its name on disk, and is to be read back.
+    /// The new checkpoint, which has been renamed to its final name and must now be verified.
     pub(crate) fn named(&self) -> Option<Published> {
         let taking = self.taking.as_ref()?;
         assert!(taking.complete, "only a complete checkpoint gets its name");
         Some(Published { at: taking.at, bytes: taking.offset })
     }
 
-    /// The checkpoint that was taken was read back; `is_whole` if a start would take it. If not, it
-    /// goes, and what it was to take the place of stays.
+    /// Takes the result of the verification. `is_whole` means that recovery would accept the file. Otherwise
+    /// the file is removed, and the previous checkpoint stays.
     pub(crate) fn on_read_back(
         &mut self,
         now: Instant,
@@ -252,7 +255,8 @@ impl Checkpoints {
         self.published = Some(newest);
     }
 
-    /// A complete checkpoint is of no use: its file goes, unless it is the newest one's.
+    /// Removes the file of an unwanted checkpoint, unless the newest checkpoint has the same index and thus
+    /// the same file.
     pub(crate) fn discard(&self, published: Published, bulk: &mut BulkLane, effects: &mut Effects) {
         if self.published.is_none_or(|newest| newest.at.index != published.at.index) {
             let remove = DiskOp::Remove(File::Checkpoint(published.at.index.0));
@@ -260,7 +264,7 @@ impl Checkpoints {
         }
     }
 
-    /// Another one is tried later: the disk is full.
+    /// Delays the next checkpoint, because the disk is full.
     pub(crate) fn wait(&mut self, now: Instant) {
         self.not_before = now + FULL_RETRY;
     }
@@ -278,7 +282,7 @@ impl Checkpoints {
         bulk.submit(Purpose::Removal, Vec::from([remove]), effects);
     }
 
-    /// Removes superseded files that nobody reads.
+    /// Removes the superseded files that are not being read.
     pub(crate) fn remove_superseded(
         &mut self,
         is_read: impl Fn(File) -> bool,

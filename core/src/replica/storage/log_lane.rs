@@ -1,8 +1,8 @@
-//! The log lane: Raft's batches on their way to the disk.
+//! The log lane: the queue of Raft's batches for the WAL.
 //!
-//! A batch gets its ticket at once, in order, and becomes bytes as soon as there is prepared space
-//! for it; so an append never meets a full disk, and what it promises simply waits. Space runs
-//! ahead on the bulk lane.
+//! A batch gets its ticket at once, in order, but is written only when preallocated ("prepared") space is
+//! available. So an append never fails on a full disk: the messages that depend on it just wait. The bulk
+//! lane preallocates space ahead of the writer.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -13,16 +13,16 @@ use crate::replica::{Effect, Effects};
 use crate::time::{Duration, Instant};
 use crate::wal::Wal;
 
-/// How long the log must be quiet before an empty batch records that all before it was synced.
+/// How long the WAL must be idle before an empty batch records that all earlier batches were synced.
 const QUIET: Duration = Duration::from_millis(100);
-/// With so much prepared space left, in bytes, a log on a full disk still takes removals.
+/// On a full disk, deletions are still accepted while this many preallocated bytes remain.
 const FULL_ROOM_MIN: u64 = 64 << 10;
 /// How long to wait before a full disk is tried again.
 const FULL_RETRY: Duration = Duration::from_secs(1);
 
 /// # Invariants
-/// - Tickets are handed out in order, and batches become bytes in the order of their tickets.
-/// - What is in flight has lower tickets than what is held.
+/// - Tickets are issued in order, and batches are written in ticket order.
+/// - The batches in `flight` have lower tickets than those in `held`.
 pub(crate) struct LogLane {
     pub(crate) wal: Wal,
     next: Ticket,
@@ -36,7 +36,7 @@ pub(crate) struct LogLane {
 }
 
 impl LogLane {
-    /// `first` is what a new log begins with; it is written with what follows first.
+    /// `first` is the initial batch of a new WAL. It is queued, and written before any other batch.
     pub(crate) fn new(wal: Wal, first: Option<LogBatch>) -> Self {
         let held: VecDeque<_> = first.into_iter().map(|batch| (Ticket(1), batch)).collect();
         Self {
@@ -51,7 +51,7 @@ impl LogLane {
         }
     }
 
-    /// Takes a batch; its ticket says when it is durable.
+    /// Queues a batch. Returns the ticket with which the disk will report it durable.
     pub(crate) fn submit(&mut self, batch: LogBatch, effects: &mut Effects) -> Ticket {
         let ticket = self.next;
         self.next = ticket.next();
@@ -61,7 +61,7 @@ impl LogLane {
         ticket
     }
 
-    /// Writes what fits the prepared space.
+    /// Writes the held batches that fit in the preallocated space.
     pub(crate) fn write_held(&mut self, effects: &mut Effects) {
         while let Some((ticket, batch)) = self.held.front() {
             if self.wal.space_of(batch) > self.wal.room() {
@@ -96,7 +96,8 @@ impl LogLane {
         self.flight.is_empty() && self.held.is_empty()
     }
 
-    /// The empty batch that closes the gap, once the log has been quiet for a while.
+    /// Once the WAL has been idle for `QUIET`, returns an empty batch that records the commit index and that
+    /// all earlier batches were synced.
     pub(crate) fn close_gap(&mut self, now: Instant, commit_index: Index) -> Option<LogBatch> {
         let since = self.quiet_since?;
         if now.since(since) < QUIET {
@@ -106,8 +107,8 @@ impl LogLane {
         self.wal.close_gap(commit_index)
     }
 
-    /// Bulk operations that prepare the space which is wanted next, if the disk was not full
-    /// just now.
+    /// Returns the bulk operations that preallocate more WAL space. Empty during the retry delay after a full
+    /// disk.
     pub(crate) fn prepare(&mut self, now: Instant) -> Vec<DiskOp> {
         if self.retry_at.is_some_and(|at| now < at) {
             return Vec::new();
@@ -124,30 +125,30 @@ impl LogLane {
         self.write_held(effects);
     }
 
-    /// The disk was full; writes are refused until it is not.
+    /// Preallocation failed on a full disk. Writes are refused until a retry succeeds.
     pub(crate) fn prepare_failed(&mut self, now: Instant) {
         self.wal.prepare_failed();
         self.is_full = true;
         self.retry_at = Some(now + FULL_RETRY);
     }
 
-    /// Whether batches are held for nothing but room that is being prepared. The bulk lane is first come, first
-    /// served: parts of a checkpoint may stand before it.
+    /// Whether the held batches wait only for a preallocation. The bulk lane is FIFO, so that may be queued
+    /// behind chunks of a checkpoint.
     pub(crate) fn awaits_room(&self) -> bool {
         self.flight.is_empty() && !self.held.is_empty() && !self.is_full
     }
 
-    /// Whether the disk had no space for what was asked of it last.
+    /// Whether the last preallocation failed for lack of space.
     pub(crate) fn is_short(&self) -> bool {
         self.is_full
     }
 
-    /// The same, and little is prepared: not even removals have room.
+    /// Whether preallocation failed and the remaining WAL space is too small even for deletions.
     pub(crate) fn is_full(&self) -> bool {
         self.is_full && self.wal.room() < FULL_ROOM_MIN
     }
 
-    /// When something is to be done that no disk answer announces.
+    /// The next timer deadline: the empty batch of an idle WAL, or a preallocation retry.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let gap = self.quiet_since.map(|since| since + QUIET);
         Instant::earliest(&[gap, self.retry_at])

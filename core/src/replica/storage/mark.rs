@@ -1,8 +1,8 @@
-//! What this member knows of its own log: its newest durable record, noted beside it.
+//! The `mark` file, which records the newest durable WAL record. Each update of it is called a note.
 //!
-//! A log that was deleted, or cut, looks like one that never held more. So the newest record that
-//! the disk is known to hold is written down about once a second, in place, by the bulk lane: no
-//! write waits for it, and it may lag by that second. A start with less is refused (`recovery`).
+//! A deleted or truncated WAL looks like one that never held more. So about once a second the bulk lane
+//! writes a note, in place. No client write waits for it, and it may lag by that second. The member refuses
+//! to start with a WAL that ends before the noted record (`recovery`).
 //!
 //! The same note holds what a start needs to judge a damaged WAL (*details*). The prepared length of a
 //! segment is noted before the WAL uses that space, which is far ahead of the writer.
@@ -19,7 +19,7 @@
 //!
 //! Version 0.1.0 wrote the first line only, and 0.2.0 the first two.
 //!
-//! Notes go to the two slots in turn, so that one survives whatever a power cut does to the other.
+//! Notes alternate between the two slots, so that one survives if a power failure tears the other.
 
 use alloc::vec::Vec;
 
@@ -39,7 +39,7 @@ use crate::replica::life::tenure::Tenure;
 use crate::time::{Duration, Instant};
 use crate::wal::{Extent, Found, Identity, Mark};
 
-/// A sector: written at once or not at all.
+/// One sector, so that a slot is written atomically.
 const SLOT_BYTES: usize = 512;
 /// Where the tenure lies in a slot.
 const TENURE_OFFSET: usize = SLOT_BYTES - Tenure::BYTES;
@@ -52,16 +52,16 @@ const PRECAUTIONS_OFFSET: usize = 432;
 /// Set in the stored record number while a note has [`Remembered::only_copy`]. Versions before 0.4.0 would
 /// let a snapshot replace that copy. With this bit they take the WAL for truncated, and do not run on it.
 const ROLLBACK_GUARD: u64 = 1 << 62;
-/// How long at least lies between two notes.
+/// The minimum interval between two routine notes.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// What a start finds.
+/// A note: the content of one slot of the `mark` file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Remembered {
-    /// Of the note, to go on counting.
+    /// The sequence number of the note.
     number: u64,
     pub(crate) mark: Mark,
-    /// Whose log it is.
+    /// The member that owns the WAL.
     pub(crate) member: Option<MemberId>,
     pub(crate) details: Option<Details>,
     /// None if an older version wrote the note.
@@ -82,7 +82,7 @@ pub(crate) struct SavedState {
     pub(crate) number: u64,
 }
 
-/// See the module.
+/// The facts that recovery needs to assess a damaged WAL.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Details {
     pub(crate) cluster: ClusterId,
@@ -93,7 +93,7 @@ pub(crate) struct Details {
 }
 
 impl Default for Remembered {
-    /// There was a log.
+    /// A note that only says that a WAL existed.
     fn default() -> Self {
         let mark = Mark { record: 0, segment: 1, last: Index(0) };
         Self {
@@ -110,11 +110,11 @@ impl Default for Remembered {
 }
 
 impl Remembered {
-    /// Where it lies.
+    /// The read that returns both slots.
     pub(crate) const READ: DiskRead =
         DiskRead { file: File::Mark, offset: 0, length: 2 * SLOT_BYTES as u64 };
 
-    /// The newer of the two notes; none if neither is whole, which no power cut explains.
+    /// Returns the newest intact note. None if both are corrupt, which a power failure cannot cause.
     pub(crate) fn decode(bytes: &Bytes) -> Option<Self> {
         let (first, second) = bytes.split_at(bytes.len().min(SLOT_BYTES));
         let notes = [first, second].map(|slot| decode_slot(Bytes::copy_from_slice(slot)));
@@ -138,8 +138,8 @@ impl Remembered {
         Self { number: self.number + 1, mark, details, ..self }
     }
 
-    /// The next note, which forbids a self-repair. That would take the term of a forced start for the
-    /// newest one that the member has voted in.
+    /// The next note, which forbids a self-repair. A repair would mistake the term of a forced start for the
+    /// newest term that the member has voted in.
     pub(crate) fn without_repair(self) -> Self {
         let details = self.details.map(|it| Details { is_dispensable: false, ..it });
         Self { number: self.number + 1, details, ..self }
@@ -161,7 +161,7 @@ impl Remembered {
         self.encode().repeat(2).into()
     }
 
-    /// Writes it to its slot.
+    /// The operation that writes this note to its slot.
     pub(crate) fn operation(self) -> DiskOp {
         let offset = self.number % 2 * SLOT_BYTES as u64;
         DiskOp::Write { file: File::Mark, offset, bytes: self.encode() }
@@ -277,7 +277,7 @@ pub(crate) struct Notes {
 }
 
 impl Notes {
-    /// Goes on behind what a start found.
+    /// Continues from the note that recovery found, if any.
     pub(crate) fn new(identity: Identity, found: Option<Remembered>, tenure: Tenure) -> Self {
         Self {
             tenure: Some(tenure),
@@ -325,7 +325,7 @@ impl Notes {
         }
     }
 
-    /// Whether the disk has answered the write of a note with that record.
+    /// Whether the write of a note with the current `only_copy` value has completed.
     pub(crate) fn has_written_only_copy(&self) -> bool {
         !self.is_under_way && self.newest.only_copy == self.only_copy
     }
@@ -335,8 +335,10 @@ impl Notes {
         self.details.is_dispensable = is_dispensable;
     }
 
-    /// Prepared space is durable. Returns true if the WAL may use it at once, which is so only before
-    /// its first record: there is no note until then. Otherwise [`Self::written`] tells.
+    /// Records a durable preallocation.
+    ///
+    /// Returns true if the WAL may use the space at once. That is only the case before its first record, when
+    /// there is no note yet. Otherwise the WAL waits until [`Self::written`] returns true.
     pub(crate) fn prepared(&mut self, extent: Extent, mark: Mark) -> bool {
         let prepared = &mut self.details.prepared;
         match prepared.iter_mut().find(|noted| noted.segment == extent.segment) {
@@ -361,7 +363,7 @@ impl Notes {
         }
     }
 
-    /// The same at once: the member goes.
+    /// Writes a note if anything has changed, without waiting for the interval. Also called at shutdown.
     pub(crate) fn write(&mut self, mark: Mark, bulk: &mut BulkLane, effects: &mut Effects) {
         if !self.is_due(mark) {
             return;

@@ -1,8 +1,8 @@
-//! A replica's disk: both lanes, the checkpoints that lie there, and what is read back.
+//! A replica's disk: both lanes, the checkpoint files, and disk reads.
 //!
-//! The log lane carries what claims wait for; the bulk lane everything large. Where one must follow
-//! the other, it is a state kept here: a checkpoint was read back before the log below it is cut, and
-//! so was a received snapshot before it becomes the state.
+//! The log lane carries the WAL writes that Raft messages wait for, and the bulk lane everything large. This
+//! module enforces the order between the two: a checkpoint is verified before the WAL that it covers is
+//! removed, and a received snapshot is verified before it replaces the state.
 
 mod backup;
 pub(super) mod bulk_lane;
@@ -45,7 +45,8 @@ use read_back::{ReadBack, Subject, Verdict};
 use space::Space;
 
 /// # Invariants
-/// - A disk read belongs either to `log_reads`, or to what is read back or loaded, or to a transfer.
+/// - Each disk read has one owner: `log_reads`, `read_back`, `loading`, `outvoted`, a transfer, or the
+///   backup.
 pub(super) struct Storage {
     log: LogLane,
     bulk: BulkLane,
@@ -58,23 +59,25 @@ pub(super) struct Storage {
     overruled_at: Option<Index>,
     notes: Notes,
     space: Space,
-    /// The segment that is left so that it can be cut off.
+    /// The WAL segment that is being closed early so that it can be removed.
     leaving: Option<u64>,
-    /// A snapshot takes the log's place under this ticket: what lay there goes with its answer.
+    /// The ticket of the batch that resets the log to a snapshot. The old segments are removed once it is
+    /// durable.
     reset: Option<Ticket>,
     /// Entries that are read back for lagging followers.
     log_reads: BTreeMap<ReadId, (MemberId, DiskRead, Index)>,
     next_read: u64,
     entries_kept: u64,
     slice_keys: usize,
-    /// The log may hold what a checkpoint has made superfluous: since the member ended, or because it could not go then.
+    /// The WAL may have segments that a checkpoint covers: left by the previous run, or not removable at the
+    /// last attempt.
     has_leftovers: bool,
     /// The backup needs the WAL after this entry.
     kept_for_backup: Option<Index>,
 }
 
 impl Storage {
-    /// What recovery found. `first` is what a new log begins with.
+    /// Takes over the files that recovery found. `first` is the initial batch of a new WAL.
     pub(super) fn new(options: &Options, parts: &mut Parts, first: Option<LogBatch>) -> Self {
         let superseded = core::mem::take(&mut parts.superseded);
         let sizes = (options.checkpoint_log_bytes, options.checkpoint_chunk_bytes);
@@ -102,7 +105,7 @@ impl Storage {
         }
     }
 
-    /// Takes a batch of the log; its ticket says when it is durable.
+    /// Queues a WAL batch. Returns the ticket with which the disk will report it durable.
     pub(super) fn submit(&mut self, batch: LogBatch, effects: &mut Effects) -> Ticket {
         let begins_anew = batch.reset.is_some();
         let ticket = self.log.submit(batch, effects);
@@ -112,17 +115,17 @@ impl Storage {
         ticket
     }
 
-    /// Time has passed.
+    /// Runs the timers of snapshot transfers and of the WAL.
     pub(super) fn tick(&mut self, now: Instant, raft: &mut Raft, effects: &mut Effects) {
         self.transfers.tick(now, raft);
         let kept = Index(raft.last().index.0.saturating_sub(self.entries_kept));
-        // Beyond what memory holds, nothing is kept for those who merely lag.
+        // For a follower that merely lags, only entries that are still in memory are retained.
         let recent = raft.tail_base().map_or(kept, |base| base.index.max(kept));
         self.transfers.outbound.review(now, recent, |member| raft.match_index(member));
         self.cut_leftovers(raft, effects);
         self.log.write_held(effects);
-        // Not the commit index: what was committed in this very turn may still wait to be written,
-        // in the place of an older entry that is on disk.
+        // The commit index would be wrong here. An entry committed in this turn may not be written yet, while
+        // the disk still holds an older entry at its index.
         if let Some(gap) = self.log.close_gap(now, raft.applicable_index()) {
             self.log.submit(gap, effects);
         }
@@ -148,7 +151,7 @@ impl Storage {
         Ok(state)
     }
 
-    /// Goes on with what runs in the background: space for the log, checkpoints, transfers.
+    /// Advances the background work: WAL preallocation, checkpoints and snapshot transfers.
     pub(super) fn advance(
         &mut self,
         now: Instant,
@@ -181,8 +184,9 @@ impl Storage {
         self.notes.advance(now, self.log.wal.mark(), &mut self.bulk, effects);
     }
 
-    /// The room for a checkpoint that is in use by one, and comes back when that replaces the older files.
-    /// Without this, writes would need room for a second checkpoint while the first is written.
+    /// The bytes of the checkpoint in progress that will be regained when it replaces the older files.
+    ///
+    /// Without this credit, writes would need room for a second checkpoint while the first is written.
     fn checkpoint_credit(&self) -> u64 {
         self.transfers.checkpoints.written().map_or(0, |written| {
             // A partly covered segment stays, and so does the prepared space.
@@ -208,8 +212,8 @@ impl Storage {
         self.transfers.is_held_back = self.is_held_back(raft);
     }
 
-    /// Writes down how far the log is committed, without waiting for it to be quiet. The next start
-    /// then needs no leader to serve local reads. Nothing is lost if the write is.
+    /// Records the commit index in the WAL without the usual idle delay. The next start then needs no leader
+    /// to serve local reads. Losing this write loses no data.
     pub(super) fn close_gap(&mut self, raft: &Raft, effects: &mut Effects) {
         if self.log.is_idle()
             && let Some(gap) = self.log.wal.close_gap(raft.applicable_index())
@@ -223,7 +227,7 @@ impl Storage {
         self.notes.tenure = tenure;
     }
 
-    /// The member goes: what its log holds is noted.
+    /// Records the end of the WAL in the `mark` file at shutdown.
     pub(super) fn leave(&mut self, effects: &mut Effects) {
         self.notes.write(self.log.wal.mark(), &mut self.bulk, effects);
     }
@@ -297,7 +301,8 @@ impl Storage {
         self.enter_segment(raft, effects);
     }
 
-    /// A file was read back: it counts from now on, or it goes. A received snapshot comes back.
+    /// Accepts or removes a file after its verification. Returns the snapshot if the file is an intact one
+    /// from the leader.
     fn on_read_back(
         &mut self,
         now: Instant,
@@ -307,7 +312,7 @@ impl Storage {
     ) -> Option<Installed> {
         let received = match subject {
             Subject::Taken => None,
-            // It may have been given up meanwhile.
+            // The transfer may have been abandoned in the meantime.
             Subject::Received(attempt) => Some((attempt, self.transfers.named(attempt)?)),
         };
         if let Err(reason) = outcome {
@@ -332,13 +337,14 @@ impl Storage {
         None
     }
 
-    /// Space is short, and the checkpoint covers the present segment: the log goes on in another one.
+    /// Switches to a new WAL segment when disk space is low, so that the current one, which the checkpoint
+    /// covers, can be removed.
     fn leave_segment(&mut self, raft: &Raft, effects: &mut Effects) {
         self.leaving = Some(self.log.wal.leave_segment());
         self.enter_segment(raft, effects);
     }
 
-    /// An empty batch begins the segment that takes the place of the one that is left.
+    /// Completes that switch by writing an empty batch to the new segment.
     fn enter_segment(&mut self, raft: &Raft, effects: &mut Effects) {
         if self.leaving.is_some() && self.log.wal.begins_segment() {
             let commit_index = raft.applicable_index();
@@ -346,7 +352,7 @@ impl Storage {
         }
     }
 
-    /// Removes what could not go when a checkpoint made it superfluous.
+    /// Retries the removal of WAL segments that a checkpoint covers.
     fn cut_leftovers(&mut self, raft: &mut Raft, effects: &mut Effects) {
         if self.has_leftovers && raft.has_passed_replaced() && self.log.wal.may_be_cut() {
             self.has_leftovers = false;
@@ -354,8 +360,8 @@ impl Storage {
         }
     }
 
-    /// Removes what the newest checkpoint made superfluous. For followers that lag a little, a
-    /// number of entries stays, but not more than what memory holds, and none where space is short.
+    /// Compacts the log up to the newest checkpoint. For slightly lagging followers, up to `entries_kept`
+    /// entries are retained if they are still in memory and disk space is not low.
     fn cut_log(&mut self, raft: &mut Raft, effects: &mut Effects) {
         let checkpoint = self.transfers.checkpoints.base();
         let entries_kept = if self.space.is_short() { 0 } else { self.entries_kept };
@@ -370,7 +376,7 @@ impl Storage {
         let base = needed.map_or(superfluous, |needed| needed.min(superfluous));
         self.has_leftovers |= base < superfluous;
         raft.compacted(base);
-        // What may not go yet goes with one of the next answers of the disk.
+        // If the segments cannot be removed yet, `cut_leftovers` retries later.
         if !raft.has_passed_replaced() {
             self.has_leftovers = true;
             return;
@@ -381,12 +387,12 @@ impl Storage {
         self.bulk.submit(Purpose::Removal, ops, effects);
     }
 
-    /// The log shows by now how the member began, and more.
+    /// Removes the `origin` file, which the log has made redundant.
     pub(super) fn forget_origin(&mut self, effects: &mut Effects) {
         self.bulk.submit(Purpose::Removal, Vec::from([DiskOp::Remove(File::Origin)]), effects);
     }
 
-    /// The received snapshot becomes the state: what was being taken of the old one is given up.
+    /// Starts to load the received snapshot, and abandons an unfinished checkpoint of the old state.
     pub(super) fn on_installed(
         &mut self,
         installed: &Installed,
@@ -406,7 +412,7 @@ impl Storage {
         self.transfers.checkpoints.discard(installed.published(), &mut self.bulk, effects);
     }
 
-    /// The operations of this ticket failed. False if the member cannot go on.
+    /// Handles the failure of a batch. Returns false if the member must stop.
     pub(super) fn failed(
         &mut self,
         now: Instant,
@@ -441,7 +447,8 @@ impl Storage {
         true
     }
 
-    /// A disk read came back. With the last one of a received snapshot, that comes back.
+    /// Passes a completed disk read to its owner. Returns the received snapshot if this read completes its
+    /// verification.
     pub(super) fn on_read(
         &mut self,
         now: Instant,
@@ -459,8 +466,8 @@ impl Storage {
                 Ok(bytes) => self.log.wal.decode(read, bytes, from).map_err(|error| error.rule),
                 Err(_) => Err("the read failed with an I/O error"),
             };
-            // Reading it again would bring the same. This member has applied what is damaged: a new
-            // checkpoint takes its place, and the follower gets that.
+            // A retry would read the same damage. This member has already applied the damaged entries, so a
+            // new checkpoint can cover them, and the follower is sent that instead.
             if let Err(reason) = entries
                 && from > raft.base().index
                 && self.transfers.checkpoints.want()
@@ -498,7 +505,7 @@ impl Storage {
         }
     }
 
-    /// A member is connected again.
+    /// A peer has reconnected: its snapshot transfer resumes, if it has one.
     pub(super) fn came_back(&mut self, now: Instant, peer: MemberId) {
         self.transfers.outbound.came_back(now, peer);
     }
@@ -513,7 +520,7 @@ impl Storage {
         self.transfers.send_newer(now, to, behind)
     }
 
-    /// A follower tells how much of a snapshot it has.
+    /// A follower reports how many bytes of a snapshot it has.
     pub(super) fn on_chunk_answer(
         &mut self,
         now: Instant,
@@ -536,34 +543,34 @@ impl Storage {
         self.transfers.on_chunk(now, chunk, destination, &mut self.bulk, effects)
     }
 
-    /// This member does not lead any more: it sends no snapshots.
+    /// Cancels all outbound snapshots, because this member is no longer the leader.
     pub(super) fn stop_sending(&mut self) {
         self.transfers.outbound.clear();
     }
 
-    /// Whether something could go on at once.
+    /// Whether background work can continue without waiting.
     pub(super) fn has_work(&self) -> bool {
         self.transfers.has_work(&self.bulk)
             || self.read_back.has_work()
             || self.outvoted.has_work(&self.bulk)
     }
 
-    /// Whether the disk has no room for what takes space.
+    /// Whether disk space is too low for writes that add data.
     pub(super) fn is_short(&self) -> bool {
         self.space.is_short() || self.log.is_short()
     }
 
-    /// Whether the log waits for nothing but room that the disk will have prepared soon.
+    /// Whether the WAL waits only for a pending preallocation.
     pub(super) fn awaits_room(&self) -> bool {
         self.log.awaits_room()
     }
 
-    /// Whether the disk has no space for anything that is asked of the log.
+    /// Whether the disk is too full for any write, even a deletion.
     pub(super) fn is_full(&self) -> bool {
         self.log.is_full()
     }
 
-    /// When something is to be done that no disk answer announces.
+    /// The next deadline of work that no disk completion triggers.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let note = self.notes.deadline(self.log.wal.mark());
         Instant::earliest(&[
@@ -577,7 +584,7 @@ impl Storage {
         ])
     }
 
-    /// The snapshot that is coming in, and will take the state's place.
+    /// The progress of the snapshot that is being received or loaded.
     pub(crate) fn installation(&self) -> Option<Installation> {
         if let Some(loading) = &self.loading {
             return Some(loading.installation());
@@ -591,7 +598,7 @@ impl Storage {
         self.log.wal.mark().record > 0
     }
 
-    /// What log and checkpoint take on disk.
+    /// The disk usage of the WAL and the newest checkpoint.
     pub(super) fn disk_bytes(&self) -> u64 {
         self.log.wal.disk_bytes() + self.transfers.checkpoints.disk_bytes()
     }

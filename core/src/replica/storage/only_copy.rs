@@ -83,14 +83,15 @@ impl Storage {
         self.overruled_at.get_or_insert(index);
     }
 
-    /// That index, once the record is on disk and the member may exit.
+    /// The index of the conflict, once it is recorded on disk and the member may exit.
     pub(in crate::replica) fn overruled(&self) -> Option<Index> {
         self.overruled_at.filter(|_| self.notes.has_written_only_copy() || !self.has_log())
     }
 
-    /// Completes a snapshot that has fully arrived. The leader is told if it is unusable, or if this
-    /// member's state must be set aside first. That is decided before the file gets its name, because a
-    /// restart would load it.
+    /// Completes a snapshot that has fully arrived.
+    ///
+    /// The snapshot is rejected if it is unusable, or if this member's state must be set aside first. That is
+    /// decided before the file is published, because a restart would load a published file.
     pub(in crate::replica) fn complete_inbound(
         &mut self,
         now: Instant,

@@ -63,7 +63,7 @@ pub(crate) struct Outvoted {
     has_snapshot_failed: bool,
     /// Why the last attempt has failed.
     obstacle: Option<&'static str>,
-    /// The obstacle that the operator knows of.
+    /// The obstacle that was last reported to the operator.
     reported: Option<&'static str>,
     retry_at: Instant,
 }

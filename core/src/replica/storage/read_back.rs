@@ -1,9 +1,8 @@
-//! No file takes the place of another before it was read back.
+//! Verifies a checkpoint file by reading it back, before it replaces older files.
 //!
-//! A checkpoint that has its name on disk is read again, piece by piece, and goes through the code
-//! that loads it at a start. Only then may the log below it and the checkpoint before it go: a
-//! writer's mistake, or a disk's, costs a repetition and no data. It is paced like the writing, and
-//! keeps no values of what it reads; the rest of it is dropped in slices.
+//! The published file is read in pieces and decoded by the code that loads it at startup. Only then may the
+//! covered WAL and the previous checkpoint be removed, so a writer bug or a disk fault costs a retry and no
+//! data. The reads are paced. Values are not kept, and the rest of the decoded state is freed in slices.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -20,10 +19,10 @@ use crate::time::{Duration, Instant};
 
 /// How much is read at a time.
 const PIECE_BYTES: u64 = 1 << 20;
-/// The time between two reads: a busy member does little else than serve.
+/// The pause between two reads, which leaves a busy member most of its time for clients.
 const PAUSE: Duration = Duration::from_millis(4);
 
-/// Whose file is read back.
+/// Where the file that is verified came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Subject {
     /// The checkpoint that was taken here.
@@ -32,23 +31,23 @@ pub(crate) enum Subject {
     Received(Attempt),
 }
 
-/// What came of it.
+/// The result of a verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Verdict {
     pub(crate) subject: Subject,
     pub(crate) file: File,
-    /// Or else the rule that is broken.
+    /// The error names the check that failed.
     pub(crate) outcome: Result<(), &'static str>,
 }
 
-/// Files that are to be read back, the first one under way.
+/// The queue of files to verify. The first one is in progress.
 #[derive(Default)]
 pub(crate) struct ReadBack {
     passes: VecDeque<Pass>,
     /// The read that is under way.
     read: Option<ReadId>,
     next_at: Instant,
-    /// What files that were read back have left in memory.
+    /// The decoded state of verified files, which is still to be freed.
     remains: Vec<Remains>,
 }
 
@@ -64,7 +63,7 @@ impl Pass {
         File::Checkpoint(self.source.at.index.0)
     }
 
-    /// Takes a piece; the outcome, once there is one.
+    /// Verifies the next piece. Returns the outcome at the end of the file or at the first error.
     fn on_read(
         &mut self,
         bytes: Result<Bytes, DiskFailure>,
@@ -92,13 +91,13 @@ impl Pass {
 }
 
 impl ReadBack {
-    /// A file has got its name, and is to be read back.
+    /// Queues a published file for verification.
     pub(crate) fn begin(&mut self, subject: Subject, source: Published) {
         let verifier = Verifier::new();
         self.passes.push_back(Pass { subject, source, offset: 0, verifier });
     }
 
-    /// Asks for the next piece if it is time, and drops a slice of what files before have left.
+    /// Requests the next piece if it is due, and frees a slice of `remains`.
     pub(crate) fn advance(&mut self, now: Instant, next_read: &mut u64, effects: &mut Effects) {
         self.remains.pop_if(Remains::dismantle);
         let Some(pass) = self.passes.front() else { return };
@@ -112,7 +111,7 @@ impl ReadBack {
         effects.push(Effect::Read(id, DiskRead { file: pass.file(), offset: pass.offset, length }));
     }
 
-    /// Drops in slices what another verification has left.
+    /// Takes the decoded state of another verification, to free it in slices.
     pub(crate) fn dismantle(&mut self, remains: Remains) {
         self.remains.push(remains);
     }
@@ -122,12 +121,12 @@ impl ReadBack {
         self.passes.iter().find(|pass| pass.subject == subject).map_or(0, |pass| pass.offset)
     }
 
-    /// Whether this is a read of a file that is read back.
+    /// Whether this disk read belongs to a verification.
     pub(crate) fn owns(&self, id: ReadId) -> bool {
         self.read == Some(id)
     }
 
-    /// The piece that was asked for. Tells when a file is through.
+    /// Takes the requested piece. Returns the verdict when the verification of a file ends.
     pub(crate) fn on_read(
         &mut self,
         now: Instant,
@@ -142,7 +141,7 @@ impl ReadBack {
         Some(Verdict { subject, file, outcome })
     }
 
-    /// Whether something is left to be dropped.
+    /// Whether decoded state remains to be freed.
     pub(crate) fn has_work(&self) -> bool {
         !self.remains.is_empty()
     }

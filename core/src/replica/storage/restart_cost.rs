@@ -5,7 +5,7 @@
 //! one and a half times as long as from a new one. So data that is rewritten gets one after a third of
 //! its size, and data that only grows gets few, because they would save little.
 
-/// What decoding and applying an entry counts for beside its bytes.
+/// The fixed cost of decoding and applying an entry, in addition to its bytes.
 const ENTRY_COST: u64 = 512;
 
 /// What a restart would read now.

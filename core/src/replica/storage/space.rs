@@ -1,10 +1,9 @@
-//! Free space on the disk, and what is kept of it.
+//! Tracks free disk space and keeps a reserve.
 //!
-//! What a state takes on disk is freed by writing it down anew: the log goes once a checkpoint was
-//! read back. A disk that is full to the last byte has no room for that, nor for the entry that
-//! removes a key. So writes that take space are refused while there still is room for a checkpoint of
-//! the whole state and a reserve beside it. Whatever only removes goes on, out of the reserve, and
-//! checkpoints are taken as soon as they free something.
+//! Only a checkpoint reclaims disk space, because the WAL is removed after one is verified. A completely full
+//! disk has no room for that, nor for the entry that deletes a key. So writes that add data are refused while
+//! there is still room for a checkpoint of the whole state plus a reserve. Deletions continue and use the
+//! reserve, and checkpoints are taken as soon as they would free enough.
 
 use alloc::vec::Vec;
 
@@ -14,26 +13,26 @@ use crate::limits::DISK_RESERVE_BYTES;
 use crate::replica::Effects;
 use crate::time::{Duration, Instant};
 
-/// How often a disk that was short of space is asked again.
+/// How often free space is checked while it is low.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// What the disk last said.
+/// The result of the last free-space check.
 #[derive(Default)]
 pub(crate) struct Space {
     is_short: bool,
     is_asked: bool,
-    /// When it is asked again, if it was short.
+    /// When to check again if space was low.
     next_at: Instant,
 }
 
 impl Space {
-    /// Whether only removals are taken.
+    /// Whether space is so low that writes that add data are refused.
     pub(crate) fn is_short(&self) -> bool {
         self.is_short
     }
 
-    /// Asks whether a checkpoint of the state would fit: when the log has grown, and now and then
-    /// while it would not.
+    /// Checks whether a checkpoint of the state would fit: whenever the WAL grows, and periodically while
+    /// space is low.
     pub(crate) fn ask(
         &mut self,
         now: Instant,
@@ -50,14 +49,14 @@ impl Space {
         bulk.submit(Purpose::Room, Vec::from([room]), effects);
     }
 
-    /// The disk has answered.
+    /// Records the result of a check.
     pub(crate) fn answered(&mut self, now: Instant, has_room: bool) {
         self.is_asked = false;
         self.is_short = !has_room;
         self.next_at = now + RETRY;
     }
 
-    /// When the disk is asked again.
+    /// When the next periodic check is due.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         (self.is_short && !self.is_asked).then_some(self.next_at)
     }
