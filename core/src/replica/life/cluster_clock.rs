@@ -1,23 +1,22 @@
-//! The cluster's time, from which v2 nodes take their ends.
+//! The cluster time, against which v2 TTLs expire.
 //!
-//! A leader puts a stamp into each command, and a time to live counts from the stamp of the command
-//! that gave it. Wall clocks leap. If stamps followed them, a leap ahead would end every lock at
-//! once, and after a glitch of ten years nothing would end for ten years. So the cluster's time goes
-//! on at the speed of *monotonic* clocks, and is handed down from leader to leader:
+//! The leader puts a timestamp into each command, and a TTL counts from the timestamp of the command that set
+//! it. Wall clocks can jump. If timestamps followed them, a forward jump would expire every lock at once, and
+//! after a glitch of ten years nothing would expire for ten years. So the cluster time advances at the rate
+//! of *monotonic* clocks, and passes from leader to leader:
 //!
-//! - Every member knows the newest stamp in its log, and when that came; a leader also tells its
-//!   time once a second. From there each member counts on by itself, and whoever is elected goes on
-//!   from what it has counted.
-//! - A leader lets its time drift towards its wall clock by a thousandth of what has passed, so that
-//!   small differences vanish. No time to live ends earlier than by that.
-//! - While nothing waits for its end, the wall clock is followed at once, forward and back.
-//! - Who has just started has counted nothing, and learns the time from any other member. One whose
-//!   log is behind may not know that the time was corrected since: it is believed only if it says
-//!   less than the wall clock. A leader that found nobody to tell it, because all have started anew,
-//!   takes the word of its wall clock. Time never goes on from before the newest stamp.
+//! - Every member knows the newest timestamp in its log and when it arrived. The leader also sends its time
+//!   once a second. Each member extrapolates from there, and a new leader continues from its own estimate.
+//! - The leader slews its time towards its wall clock by at most 0.1% of the elapsed time, so that small
+//!   differences vanish. That also bounds how early a TTL can expire.
+//! - While no TTL is pending, the cluster time follows the wall clock at once, forward and back.
+//! - A member that has just started learns the time from any other member. A peer whose log is behind may
+//!   have missed a correction, so its time is used only if it is earlier than the wall clock. If no peer
+//!   knows the time, because all have restarted, the leader uses its wall clock. The time never resumes from
+//!   before the newest timestamp.
 //!
-//! A node's end never depends on a wall clock that is behind, frozen or runs back. Replicas stay
-//! equal, since only stamps reach the state.
+//! A node's expiry never depends on a wall clock that is behind, frozen or running backwards. Replicas stay
+//! identical, because only timestamps from the log reach the state.
 
 use core::mem;
 
@@ -26,7 +25,7 @@ use crate::raft::{Entry, Position, Term};
 use crate::store::command;
 use crate::time::{Duration, Instant, Now, WallTime};
 
-/// The wall clock is approached by this part of the time that passes.
+/// The cluster time is slewed towards the wall clock by at most the elapsed time divided by this.
 const DRIFT: u32 = 1_000;
 
 /// What a member knows of the cluster's time. See the module.
@@ -39,22 +38,22 @@ pub(crate) struct ClusterClock {
     at: Instant,
     /// The newest entry whose stamp was seen.
     newest: Position,
-    /// Somebody has counted without a gap since `time`.
+    /// `time` was tracked continuously, by this member or by the peer that reported it.
     is_known: bool,
-    /// The time by somebody whose log was behind, and when it was told.
+    /// The time reported by a peer whose log was behind, and when the report arrived.
     rumour: Option<(WallTime, Instant)>,
     /// The last entry of the member that has reported it.
     rumour_from: Position,
 }
 
 impl ClusterClock {
-    /// Of a member that starts now, from a state whose last stamp is `time`.
+    /// The clock of a member that starts now, from a state whose last timestamp is `time`.
     pub(crate) fn new(now: Instant, time: WallTime) -> Self {
         let (newest, rumour_from) = Default::default();
         Self { time, at: now, newest, is_known: false, rumour: None, rumour_from }
     }
 
-    /// The cluster's time, as well as this member can tell.
+    /// This member's best estimate of the cluster time.
     pub(crate) fn read(&self, now: Now) -> WallTime {
         let counted = self.counted(now.monotonic);
         if self.is_known {
@@ -68,13 +67,13 @@ impl ClusterClock {
         self.time + now.since(self.at)
     }
 
-    /// The time as others may rely on it; none if this member has just started.
+    /// The time to report to peers. None if this member has not learned it since it started.
     pub(crate) fn known(&self, now: Instant) -> Option<WallTime> {
         self.is_known.then(|| self.counted(now))
     }
 
-    /// These entries came, in order, from the leader of `term`. What earlier leaders wrote may come
-    /// long after, and does not set back what this one has told.
+    /// Takes the newest timestamp of these entries from the leader of `term`. Entries of earlier terms may
+    /// arrive much later, so they never move a known time back.
     pub(crate) fn on_entries(&mut self, now: Instant, entries: &[Entry], term: Term) {
         for entry in entries.iter().rev() {
             if let Some(stamp) = command::stamp_of(&entry.payload) {
@@ -86,14 +85,15 @@ impl ClusterClock {
         }
     }
 
-    /// The log, or a snapshot, has that stamp at that entry. What comes again tells nothing new.
+    /// Takes the timestamp of a log entry or a snapshot. Ignores it unless its position is the newest seen so
+    /// far.
     pub(crate) fn on_stamp(&mut self, now: Instant, entry: Position, stamp: WallTime) {
         if entry > self.newest {
             (self.newest, self.time, self.at) = (entry, stamp, now);
         }
     }
 
-    /// The leader tells its time, or somebody else what it has counted. The caller sees to it that
+    /// Takes the time that a peer reports. Only the leader overrides a known time. The caller ensures that
     /// the sender's log is not behind this member's.
     pub(crate) fn on_told(&mut self, now: Instant, time: WallTime, by_leader: bool) {
         if by_leader || !self.is_known {
@@ -101,22 +101,23 @@ impl ClusterClock {
         }
     }
 
-    /// Somebody whose log is behind this member's tells what it has counted.
-    /// `last` is its last entry. The newest log counts, because an older one may predate a correction.
+    /// Takes the time from a peer whose log, which ends at `last`, is behind this member's. The peer with the
+    /// newest log wins, because an older log may predate a correction.
     pub(crate) fn on_rumour(&mut self, now: Instant, time: WallTime, last: Position) {
         if last >= self.rumour_from {
             (self.rumour, self.rumour_from) = (Some((time, now)), last);
         }
     }
 
-    /// This member leads from now on. False if nobody could tell it the time but its wall clock.
+    /// Called when this member becomes the leader. Returns false if no peer has reported the time, so that it
+    /// had to use its wall clock.
     pub(crate) fn lead(&mut self, now: Now) -> bool {
         (self.time, self.at) = (self.read(now), now.monotonic);
         mem::replace(&mut self.is_known, true) || self.rumour.is_some()
     }
 
-    /// The time for a leader's stamps and decisions. `is_free` tells whether nothing waits for its
-    /// end, neither in the state nor in the log.
+    /// Advances and returns the time for the leader's timestamps and decisions. `is_free` returns true if no
+    /// TTL is pending in the state or in the log.
     pub(crate) fn keep(&mut self, now: Now, is_free: impl FnOnce() -> bool) -> WallTime {
         let passed = now.monotonic.since(self.at);
         if passed > Duration::ZERO {

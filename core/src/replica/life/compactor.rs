@@ -1,33 +1,33 @@
-//! Letting go of the past by itself: `--auto-compaction-mode` and `--auto-compaction-retention`.
+//! Automatic compaction: `--auto-compaction-mode` and `--auto-compaction-retention`.
 //!
-//! Every member notes which revision there was when, so that a new leader need not begin anew. Only
-//! a leader proposes.
+//! Every member samples its revision over time, so that a new leader need not restart the retention period.
+//! Only the leader proposes compactions.
 
 use alloc::collections::VecDeque;
 
 use crate::plant::Bug;
 use crate::time::{Duration, Instant};
 
-/// Into how many parts the time between two compactions is cut (etcd).
+/// How many times the revision is sampled per compaction interval (as in etcd).
 const PARTS: u32 = 10;
 const HOUR: Duration = Duration::from_secs(3600);
-/// How often revisions are counted, when those are what is kept (etcd).
+/// The interval between compactions in revision mode (as in etcd).
 const COUNT_INTERVAL: Duration = Duration::from_secs(300);
 
-/// How much of the past is kept.
+/// How much history automatic compaction retains.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AutoCompaction {
-    /// All of it.
+    /// All history is retained.
     #[default]
     Off,
-    /// What was there in so much time.
+    /// The revisions of this most recent period are retained.
     Periodic(Duration),
-    /// So many revisions.
+    /// This number of revisions is retained.
     Revision(i64),
 }
 
 /// # Invariants
-/// - `noted` is in the order of time, and one of its entries at most is older than what is kept.
+/// - `noted` is sorted by time, and at most one of its samples is older than the retention period.
 pub(crate) struct Compactor {
     mode: AutoCompaction,
     noted: VecDeque<(Instant, i64)>,
@@ -40,7 +40,7 @@ impl Compactor {
         Self { mode, noted: VecDeque::new(), next_look: now, next_compaction: now }
     }
 
-    /// Up to which revision the past may go now, if it is time to look. `revision` is the newest.
+    /// The revision to compact to, if a compaction is due. `revision` is the current revision.
     pub(crate) fn due(&mut self, now: Instant, revision: i64) -> Option<i64> {
         if now < self.next_look {
             return None;
@@ -68,7 +68,7 @@ impl Compactor {
         }
     }
 
-    /// When [`Self::due`] wants to be asked.
+    /// When [`Self::due`] should be called next.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         (self.mode != AutoCompaction::Off).then_some(self.next_look)
     }

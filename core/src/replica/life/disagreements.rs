@@ -12,7 +12,7 @@ use crate::time::{Duration, Instant};
 /// A connected quorum decides well within this time.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// For each peer whose state differs: the index at which that showed last, and when it showed first.
+/// For each peer whose state hash differs: the index of the latest mismatch, and the time of the first.
 #[derive(Default)]
 pub(super) struct Disagreements(BTreeMap<MemberId, (Index, Instant)>);
 
@@ -35,7 +35,7 @@ impl Disagreements {
         }
     }
 
-    /// Forgets all other peers.
+    /// Forgets the peers for which `counts` is false.
     pub(super) fn retain(&mut self, counts: impl Fn(MemberId) -> bool) {
         self.0.retain(|peer, _| counts(*peer));
     }
@@ -45,7 +45,7 @@ impl Disagreements {
         self.0.retain(|_, (differed, _)| index < *differed);
     }
 
-    /// The peers whose difference has lasted, and where it showed.
+    /// The peers whose hash has differed for at least `PATIENCE`, each with the index of the latest mismatch.
     pub(super) fn lasting(&self, now: Instant) -> impl Iterator<Item = (MemberId, Index)> {
         let lasting = self.0.iter().filter(move |(_, (_, since))| now >= *since + PATIENCE);
         lasting.map(|(peer, (index, _))| (*peer, *index))

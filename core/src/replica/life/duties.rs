@@ -1,4 +1,5 @@
-//! What a leader proposes of its own accord: the cluster's version, and the time for v2's TTLs.
+//! The proposals that a leader makes on its own: the cluster version, and the sync command that expires v2
+//! TTLs.
 
 use alloc::string::String;
 
@@ -6,7 +7,7 @@ use crate::store::State;
 use crate::store::command::Body;
 use crate::time::{Duration, Instant, WallTime};
 
-/// How often the leader looks for v2 nodes whose time is up (etcd: 500 ms).
+/// How often the leader looks for expired v2 nodes (etcd: 500 ms).
 const SYNC_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a proposed version may take before it is proposed again.
 const VERSION_RETRY: Duration = Duration::from_secs(5);
@@ -23,7 +24,7 @@ pub(crate) struct Duties {
 }
 
 impl Duties {
-    /// The next command that a leader owes its cluster, if one is due. `time` is the cluster's.
+    /// The next command that the leader should propose, if one is due. `time` is the cluster time.
     pub(crate) fn due(
         &mut self,
         now: Instant,
@@ -31,7 +32,7 @@ impl Duties {
         state: &State,
         version: &str,
     ) -> Option<Body> {
-        // On the way back the cluster is what it is to become.
+        // During a downgrade, the cluster version is the downgrade target.
         let target = state.downgrade().target().map(String::from);
         let wanted = target.unwrap_or_else(|| cluster_version_of(version));
         if state.cluster_version() != Some(&*wanted) && now >= self.version_due {
@@ -46,7 +47,7 @@ impl Duties {
         None
     }
 
-    /// Whether an alarm is to be raised now: not while one is on its way.
+    /// Whether to propose an alarm now. False while an earlier proposal may still be in flight.
     pub(crate) fn raises_alarm(&mut self, now: Instant) -> bool {
         let is_due = now >= self.alarm_due;
         if is_due {
@@ -55,12 +56,13 @@ impl Duties {
         is_due
     }
 
-    /// The alarm is raised: should it be disarmed, the next one is raised at once.
+    /// Resets the retry delay once the alarm is active, so that it can be raised again right after it is
+    /// disarmed.
     pub(crate) fn alarm_raised(&mut self) {
         self.alarm_due = Instant(0);
     }
 
-    /// When [`Self::due`] wants to be asked next: at once where nobody knows yet what the cluster speaks.
+    /// When [`Self::due`] should be called next: as early as possible while the cluster version is not set.
     pub(crate) fn deadline(&self, now: Instant, state: &State) -> Instant {
         match state.cluster_version() {
             None => self.version_due.max(now),
@@ -69,7 +71,7 @@ impl Duties {
     }
 }
 
-/// Major and minor of a member's version; the patch level of a cluster's is always 0 (etcd).
+/// The cluster version for a member's version: the same major and minor, and patch level 0 (as in etcd).
 pub(crate) fn cluster_version_of(version: &str) -> String {
     let mut parts = version.splitn(3, '.');
     let (major, minor) = (parts.next().unwrap_or("0"), parts.next().unwrap_or("0"));

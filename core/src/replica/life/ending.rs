@@ -1,4 +1,4 @@
-//! How a member goes: because it is asked to, because it was removed, or because it must.
+//! How a member stops: on request, after its removal from the cluster, or on a fatal error.
 
 use alloc::collections::BTreeSet;
 
@@ -10,53 +10,54 @@ use crate::replica::{
 };
 use crate::time::{Duration, Instant};
 
-/// How long a member that was asked to go tries to hand leadership over.
+/// How long a member that is shutting down tries to transfer leadership.
 pub(crate) const HANDOVER_TIME: Duration = Duration::from_secs(1);
 
-/// Election timeouts that a removed member stays when only a few say that it was: enough for the
-/// others to elect a leader with its help.
+/// How many election timeouts a removed member keeps running if no majority confirms its removal. That is
+/// enough for the others to elect a leader with its vote.
 const FAREWELL_TIMEOUTS: u32 = 5;
 
-/// Who says that this member was removed.
+/// The peers that report that this member was removed.
 ///
-/// To have applied its own removal is no reason to go. Those who remain may hold the change without
-/// knowing that it is committed: then they still count this member, and may need its vote. Of two,
-/// the one that remains needs it for sure (etcd-io/etcd#10563). So a removed member answers on,
-/// also after a restart, until a majority of the others says that it was removed. One that was away
-/// for long may know others than there are by now: it takes the word of a few, after a while without
-/// a leader. Without any it stays: it cannot campaign, and nobody waits for it.
+/// Applying its own removal is not enough for a member to exit. The remaining members may hold the change
+/// without knowing that it is committed, and so may still need its vote. In a cluster of two, the remaining
+/// member certainly would (etcd-io/etcd#10563). So a removed member keeps responding, even after a restart,
+/// until a majority of the other voters report its removal. After a long absence its member list may be
+/// outdated, so it also accepts fewer reports after some time without a leader. Without any report it keeps
+/// running, which is harmless: it cannot campaign, and no member waits for it.
 ///
-/// Who says so while a leader is heard has begun a cluster of its own (`--force-new-cluster`). A cluster
-/// that was at work all the time goes on: it was not lost. One that has begun to work again only since
-/// then comes too late. Both would take writes under one name, so it ends (etcd ends either).
-/// Between members of 0.4.0 or later, the host reports such a removal only after this history has yielded.
+/// A peer that reports the removal while this member has a leader has started its own cluster
+/// (`--force-new-cluster`). If this member had a leader before the first report, its cluster was never lost,
+/// and it continues. If its cluster recovered only afterwards, it exits, because both clusters would accept
+/// writes under one ID (etcd exits in both cases). Between members of 0.4.0 or later, the host reports such a
+/// removal only after this history has yielded.
 ///
 /// # Invariants
-/// - `heard_from` were voters when they said so.
+/// - The members in `heard_from` were voters when they reported the removal.
 #[derive(Default)]
 pub(crate) struct Farewells {
     heard_from: BTreeSet<MemberId>,
-    /// When somebody said so first, of those who still do.
+    /// When the current series of reports began.
     since: Option<Instant>,
-    /// When somebody said so last.
+    /// When the latest report arrived.
     last: Instant,
-    /// A leader was heard in this life before anybody said so.
+    /// This member has had a leader since it started, at a time when no removal was reported.
     was_led: bool,
 }
 
 impl Farewells {
-    /// A leader is heard.
+    /// Records that this member has a leader.
     pub(crate) fn led(&mut self) {
         self.was_led |= self.since.is_none();
     }
 
-    /// When it is time to go, or to forget about it.
+    /// When to decide whether to exit or to dismiss the reports.
     pub(crate) fn deadline(&self, options: &Options) -> Option<Instant> {
         self.since.map(|since| since + patience(options))
     }
 }
 
-/// How long a few have to say so.
+/// How long to wait before acting on reports from less than a majority.
 fn patience(options: &Options) -> Duration {
     options.raft.election_timeout * FAREWELL_TIMEOUTS
 }
@@ -66,7 +67,7 @@ impl Replica {
         if self.stopping_since.is_none() {
             self.stopping_since = Some(self.now.monotonic);
             self.begin_last_upload();
-            // A member that cannot hand over simply goes; the others elect.
+            // If the leadership transfer fails, the member stops anyway and the others hold an election.
             let successor = self.failover.successor(self.now.monotonic, &self.raft);
             let _ = self.hand_over_to(successor, LeaderReason::Shutdown, effects);
         }
@@ -89,7 +90,7 @@ impl Replica {
         self.advance_removal(effects);
     }
 
-    /// Goes once it is not needed any more.
+    /// Stops a removed member once the others no longer need its vote.
     pub(crate) fn advance_removal(&mut self, effects: &mut Effects) {
         if Bug::EarlyFarewell.is_planted()
             && self.raft.role() != RoleName::Leader
@@ -115,7 +116,7 @@ impl Replica {
         let Some(since) = self.stopping_since.filter(|_| !self.stopped) else { return };
         let leads = self.raft.role() == RoleName::Leader;
         let patient = self.now.monotonic.since(since) < HANDOVER_TIME;
-        // Where all are asked to go at once, the last ones have nobody to hand over to.
+        // When all members shut down at once, the last ones have no peer to transfer leadership to.
         let mut others = self.machine.state().configuration().voters.into_iter();
         let is_followed = others.any(|id| id != self.member && self.peers.is_connected(id));
         let hands_over = (leads || self.leases.are_kept_here()) && patient && is_followed;
@@ -136,7 +137,7 @@ impl Replica {
         if reason == StopReason::Removed
             && let Some(request) = self.proposals.writes.take_removal()
         {
-            // It asked for that itself, and the others have said that it is done.
+            // A client requested the removal through this member, and the peers have confirmed it.
             let others = self.machine.state().membership().members.values();
             let others = others.filter(|member| member.id != self.member).cloned().collect();
             self.reply(request, Ok(Response::Members(others)), effects);

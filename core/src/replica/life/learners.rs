@@ -1,11 +1,11 @@
-//! Learners: how many there may be, and when a leader gives one its vote unasked.
+//! The limit on the number of learners, and their automatic promotion.
 //!
-//! A leader checks its learners once in an election timeout. One *keeps up* if it has started, answers,
-//! and holds all that was committed at the check before: a lag in time, which means the same under any
-//! load. After [`CHECKS`] such checks in a row it is promoted.
+//! The leader checks its learners once per election timeout. A learner *keeps up* if it has started,
+//! responds, and has every entry that was committed at the previous check. That measures lag in time, which
+//! means the same under any load. After [`CHECKS`] such checks in a row it is promoted.
 //!
-//! **The invariant**: only a member that is up is given a vote, so a promotion never lowers the number
-//! of failures that the cluster survives. Nobody is demoted or removed.
+//! **The invariant**: only a running member is promoted, so a promotion never lowers the number of failures
+//! that the cluster tolerates. No member is demoted or removed.
 
 use alloc::collections::BTreeMap;
 
@@ -20,9 +20,9 @@ const CHECKS: u32 = 10;
 /// What a member's flags say about learners.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LearnerPolicy {
-    /// `--max-learners`: how many there may be with one that is added through this member.
+    /// `--max-learners`: the limit that applies when a learner is added through this member.
     pub count_max: u64,
-    /// `--auto-promote`: while this member leads, it promotes those that keep up.
+    /// `--auto-promote`: while this member is the leader, it promotes the learners that keep up.
     pub auto_promote: bool,
 }
 
@@ -44,8 +44,8 @@ pub(crate) struct Promoter {
 }
 
 impl Promoter {
-    /// The learner to promote now, if there is one. A leader asks at each tick, of which its heartbeats
-    /// make several in an `interval`.
+    /// The learner to promote now, if any. The leader calls this on every tick, and its heartbeats cause
+    /// several ticks per `interval`.
     pub(crate) fn due(
         &mut self,
         now: Instant,

@@ -55,7 +55,7 @@ pub struct Levels {
     reported: BTreeMap<MemberId, (Level, Option<Readiness>)>,
     /// The last raise that this member put into its log, and in which term.
     proposed: Option<(Term, Level)>,
-    /// Its running time is that of earlier starts.
+    /// `tenure.running_time` covers only earlier starts, without the current one.
     tenure: Tenure,
     started: Instant,
     finalize_after: Option<Duration>,
@@ -166,7 +166,7 @@ impl Levels {
         self.reported.remove(&peer);
     }
 
-    /// The gate for commands: why one cannot be proposed at the cluster's level, if so.
+    /// Returns the error for a command that needs a higher format level than the cluster uses.
     pub(crate) fn refuse(&self, body: &Body, state: &State) -> Option<Failure> {
         let needed = body.level();
         (needed > state.level())
@@ -214,7 +214,7 @@ impl Levels {
         self.supported > Level::AUTOMATIC.max(state.level())
     }
 
-    /// What belongs on disk now. It changes in steps, so that an idle member seldom writes.
+    /// The tenure to persist now. The running time is rounded down, so that an idle member seldom writes.
     fn tenure(&self, now: Instant) -> Tenure {
         let step = self.finalize_after.map_or(NOTE_INTERVAL_MAX, |wait| wait / 32);
         let step = step.clamp(REPORT_INTERVAL, NOTE_INTERVAL_MAX).as_secs();
@@ -268,7 +268,7 @@ impl Replica {
         self.levels.hurry();
     }
 
-    /// Replies to the requests to finalize that are done or late, and reports to the peers.
+    /// Replies to the finalize requests that have succeeded or timed out, and reports to the peers.
     pub(crate) fn advance_upgrade(&mut self, effects: &mut Effects) {
         let now = self.now.monotonic;
         if !self.levels.is_pending(self.machine.state()) {

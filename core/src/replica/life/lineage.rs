@@ -12,7 +12,7 @@ use crate::store::command::{Body, Command};
 pub(crate) enum Beginning {
     /// It is an initial member of a bootstrap or a restore.
     Known(Foundation),
-    /// It has served under a version before 0.3.0, which draws no key if it has a peer secret.
+    /// It has served under a version before 0.3.0, which generates no cluster key if it has a peer secret.
     OlderVersion,
     /// It joins or repairs itself, and an earlier start has received the beginning of such a log.
     Received(Foundation),

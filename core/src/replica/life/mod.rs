@@ -1,5 +1,5 @@
-//! A member's life: how it begins (`recovery`, `origin`), what it does of itself while it
-//! runs (`duties`, `reports`, `compactor`, `learners`), and how it ends (`ending`).
+//! A member's lifecycle: startup (`recovery`, `origin`), background work (`duties`, `reports`, `compactor`,
+//! `learners`), and shutdown (`ending`).
 
 pub(super) mod cluster_clock;
 pub(super) mod compactor;

@@ -1,19 +1,20 @@
-//! How a member began, and whether its cluster has heard of this life of it.
+//! The `origin` file, which records whether a member bootstrapped its cluster or joined it.
 //!
-//! A first start learns from its flags whether the member founds a cluster, and with whom, or joins
-//! one. Later starts may be given other flags, or none. So that is written down in a file of its
-//! own before the log has any, and every later start goes by that record alone.
+//! On the first start, the flags say whether the member bootstraps a cluster, and with which peers, or joins
+//! one. Later starts may have other flags, or none. So the decision is recorded before any WAL file exists,
+//! and later starts use only that record.
 //!
-//! A cluster may be founded on a state that was there before, a snapshot that is restored. Then each of
-//! its members begins with that state as a checkpoint, and with this record beside it.
+//! A cluster may also be bootstrapped from a restored snapshot. Each initial member then starts with that
+//! state as a checkpoint, and with this record beside it.
 //!
-//! A command of this member in its own log proves that it had a leader, and has everything that was
-//! committed before. From then on the log speaks for itself, and the record goes.
+//! A command of this member in its own log proves that it had a leader, and has everything that was committed
+//! earlier. From then on the log is sufficient, and the record is removed.
 //!
-//! A self-repair begins the directory again, with a record that says so (`recovery::repair`).
+//! A self-repair reinitializes the data directory, with a record that says so (`recovery::repair`).
 //!
 //! # Invariants
-//! - While there is a log without a command of this member, there is the record.
+//!
+//! - The record exists as long as there is a log without a command of this member.
 
 use alloc::vec::Vec;
 
@@ -42,13 +43,13 @@ pub struct Bootstrap {
     pub cluster: ClusterId,
     /// This member.
     pub member: MemberId,
-    /// All of them; names and client URLs are published later. None for a member that joins a
-    /// running cluster: its log comes from there.
+    /// All initial members. Their names and client URLs are published later. Empty for a member that joins a
+    /// running cluster, because it gets its log from the leader.
     pub members: Vec<Member>,
 }
 
 impl Bootstrap {
-    /// Behind which entry a state stands that a cluster is founded on.
+    /// The log position of the restored state from which a cluster is bootstrapped.
     pub const FOUNDED_BEHIND: Position = Position { term: FIRST_TERM, index: Index(1) };
 
     /// The same for a cluster that keeps its ID, and whose clients have seen this term. Some clients
@@ -63,17 +64,18 @@ impl Bootstrap {
         at.index == Self::FOUNDED_BEHIND.index
     }
 
-    /// What a founder's data directory needs beside the checkpoint of such a state. It comes last:
-    /// without it the directory is that of no member.
+    /// The operations that write the `origin` file beside a restored checkpoint. They must run last, because
+    /// that file makes the directory a valid data directory.
     #[must_use]
     pub fn operations(&self) -> Vec<DiskOp> {
         assert!(!self.members.is_empty(), "only founders begin with a state");
-        // Its starts are still to be counted.
+        // The member has not started yet, so it has no incarnation.
         Origin { bootstrap: self.clone(), incarnation: Incarnation(0), repair: None }.operations()
     }
 }
 
-/// The first entry of every member of a cluster that is founded on a state, committed from the start.
+/// The first entry of every member of a cluster that is bootstrapped from a restored state. It is already
+/// committed.
 pub(super) fn batch_behind(state: Position) -> LogBatch {
     let (term, index) = (state.term, state.index.next());
     let entries = Vec::from([Entry::new(term, index, EntryKind::Empty, Bytes::new())]);
@@ -81,14 +83,14 @@ pub(super) fn batch_behind(state: Position) -> LogBatch {
     LogBatch { hard_state, reset: Some(state), entries, commit_index: index }
 }
 
-/// See the module.
+/// The content of the `origin` file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Origin {
-    /// Who founded the cluster, or whom the member joined.
+    /// The cluster that the member bootstrapped or joined.
     pub(crate) bootstrap: Bootstrap,
     /// The first start.
     pub(crate) incarnation: Incarnation,
-    /// If the directory was begun by a self-repair: the term and the vote of the damaged WAL.
+    /// If a self-repair reinitialized the directory: the term and the vote of the damaged WAL.
     pub(crate) repair: Option<HardState>,
 }
 
@@ -98,12 +100,12 @@ pub(super) fn publish(file: File, bytes: Bytes) -> [DiskOp; 3] {
 }
 
 impl Origin {
-    /// What puts the record on disk. It is complete there before the operations behind it begin.
+    /// The operations that write the record. It is complete on disk before any later operation begins.
     pub(crate) fn operations(&self) -> Vec<DiskOp> {
         publish(File::Origin, self.encode()).into()
     }
 
-    /// Whether the member founded its cluster.
+    /// Whether the member is an initial member of its cluster.
     pub(super) fn is_founder(&self) -> bool {
         !self.bootstrap.members.is_empty()
     }
@@ -113,9 +115,10 @@ impl Origin {
         self.incarnation == Incarnation(0)
     }
 
-    /// The first entries of every member of a new cluster: its members, in the order of their ids,
-    /// committed from the start, as in etcd. Equal on all of them, so it makes no difference who
-    /// wrote them. None for a member that joins.
+    /// The first entries of a new cluster, or None for a member that joins.
+    ///
+    /// They add the initial members in ID order and are already committed, as in etcd. Every initial member
+    /// writes identical entries, so they need no replication.
     pub(crate) fn first_batch(&self) -> Option<LogBatch> {
         let mut sorted: Vec<&Member> = self.bootstrap.members.iter().collect();
         sorted.sort_by_key(|member| member.id);
@@ -179,7 +182,7 @@ impl Origin {
     }
 }
 
-/// The starts of a member since its directory was begun.
+/// The range of a member's incarnations since its data directory was initialized.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Life {
     pub(crate) member: MemberId,

@@ -1,4 +1,5 @@
-//! What a replica remembers of its peers: since when they are connected, and what they promised.
+//! What a replica tracks about its peers: since when they are connected, and which entries they have
+//! acknowledged.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -53,22 +54,25 @@ impl Peers {
         self.connected_since.get(&peer).is_some_and(|since| now.since(*since) >= least)
     }
 
-    /// A peer says that its disk holds everything up to here.
+    /// Records that a peer has reported its log durable up to this position.
     pub(crate) fn acknowledge(&mut self, peer: MemberId, position: Position) {
         let highest = self.acknowledged.entry(peer).or_default();
         *highest = position.max(*highest);
     }
 
-    /// The highest entry that a peer ever said it has, to this start of this member.
+    /// The highest position that a peer has acknowledged since this member started.
     pub(crate) fn acknowledged_by(&self, peer: MemberId) -> Position {
         self.acknowledged.get(&peer).copied().unwrap_or_default()
     }
 }
 
 impl Replica {
-    /// The cluster has heard of this member, in that start of it. If that was before its directory
-    /// was begun, and its log holds nothing that it wrote since, there was another one, with votes
-    /// and entries that are lost. A publication of this life may still be on its way to the log.
+    /// Detects a lost data directory, given the incarnation in which the cluster last saw this member publish
+    /// itself.
+    ///
+    /// If that incarnation predates the data directory, and the log has no command that the member has
+    /// proposed since, there was an earlier directory whose votes and entries are lost. The unapplied entries
+    /// are searched because they may hold a newer publication.
     pub(crate) fn on_published(&mut self, incarnation: Incarnation) {
         let Some(life) = self.life.filter(|life| !life.includes(incarnation)) else { return };
         let applied = self.machine.applied().index.0;
@@ -79,9 +83,11 @@ impl Replica {
         }
     }
 
-    /// Of members only: there is no end to strangers. And only of this term: what was acknowledged
-    /// in an older one may since have been replaced here, and a member that is told of an entry
-    /// which it never had takes its disk for damaged.
+    /// Records an acknowledgement from a member in the current term.
+    ///
+    /// Other senders are ignored, because their number is unbounded. An entry acknowledged in an older term
+    /// may since have been replaced here, and a member that is reminded of an entry that it never had would
+    /// conclude that its disk is damaged.
     pub(crate) fn remember_acknowledgement(&mut self, from: MemberId, term: Term, index: Index) {
         let is_member = self.machine.state().membership().members.contains_key(&from);
         let counts = is_member && term == self.raft.term();
@@ -90,10 +96,11 @@ impl Replica {
         }
     }
 
-    /// A member says how much its disk holds. Should that ever be an older copy of its directory, it
-    /// is told so by whoever is left, and not only by the leader that it acknowledged an entry to.
+    /// Records the durable position that a member reports. If it restarts from an older copy of its data
+    /// directory, any peer can then reveal the loss, not only the leader that it acknowledged to.
     ///
-    /// A term that nobody here has heard of proves nothing, and would silence the member for long.
+    /// A position from a term that this member has not seen is ignored. It proves nothing, and would keep the
+    /// sender from voting for a long time.
     pub(crate) fn remember_durable(&mut self, from: MemberId, durable: Position) {
         if durable.term <= self.raft.term() {
             self.peers.acknowledge(from, durable);

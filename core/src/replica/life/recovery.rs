@@ -41,34 +41,34 @@ use crate::wal::{self, Found, Wal};
 /// How much of a checkpoint is read at a time.
 const READ_BYTES: u64 = 4 << 20;
 
-/// What a recovery wants next.
+/// What the driver must do next for a recovery.
 pub enum RecoveryStep {
-    /// This part of a file.
+    /// Read this part of a file.
     Read(DiskRead),
-    /// That these writes are performed, in order, and synced; whoever cannot do that gives up the
-    /// start. A first start records how the member begins. Later ones write the log's end
-    /// again as it was read, because a sync that failed may have left it in the page cache only, and
-    /// then update the mark. A self-repair sets the damaged files aside. A forced start writes the
-    /// entries that begin its history.
+    /// Perform these writes in order and sync them. If that fails, the driver must abort the start.
+    ///
+    /// A first start writes the `origin` file. Later starts rewrite the end of the WAL as it was read,
+    /// because a failed fsync may have left it only in the page cache, and then update the mark. A
+    /// self-repair sets the damaged files aside. A forced start writes the entries that begin its history.
     Write(Vec<DiskOp>),
-    /// Nothing more. The driver counts this start, durably, before the replica takes its first
-    /// step, and no sooner: so a directory that has a count has had files.
+    /// Recovery is complete. The driver persists the new incarnation now, before the replica's first step. It
+    /// must not do so earlier, so that a stored incarnation proves that the directory has had data.
     Ready(Box<Replica>),
     /// The directory cannot be used; nothing was changed.
     Failed(RecoveryError),
 }
 
-/// A resumable start: asks for reads until the replica stands.
+/// The startup state machine. It requests disk reads and writes until the replica is ready.
 ///
-/// First how the member began, as long as there is a record of it; then the newest checkpoint that
-/// is whole, and the log behind it; committed entries are applied as they are read. No data is changed
-/// unless the member repairs itself or is forced, so a crash in the middle of it is followed by the same recovery again.
+/// It reads the `origin` and `mark` files if they exist, then the newest intact checkpoint, then the WAL
+/// after it. Committed entries are applied as they are read. No data is changed except by a self-repair or a
+/// forced start, so after a crash the same recovery runs again.
 pub struct Recovery {
     options: Options,
     found: Vec<Found>,
-    /// How the member began, as long as its log does not show more.
+    /// How the member was bootstrapped or joined. None once the log has made that record redundant.
     origin: Option<Origin>,
-    /// What the log is known to have held.
+    /// The content of the `mark` file.
     remembered: Option<Remembered>,
     /// The checkpoint that was loaded, if it is the state that the cluster was restored to.
     restored: Option<Foundation>,
@@ -88,7 +88,7 @@ pub struct Recovery {
     obstacle: Option<&'static str>,
     now: Now,
     stage: Stage,
-    /// The newest checkpoint that was passed over.
+    /// The newest checkpoint that was skipped as damaged.
     damage: Option<Damage>,
     dropped: Option<wal::Tail>,
 }
@@ -96,11 +96,11 @@ pub struct Recovery {
 enum Stage {
     /// Nothing was read yet.
     Start,
-    /// How the member began is being read.
+    /// The `origin` file is being read.
     Beginning,
-    /// What the log is known to have held is being read.
+    /// The `mark` file is being read.
     Remembering,
-    /// It is being recorded how the member begins.
+    /// The `origin` file is being written.
     Recording,
     /// A checkpoint is being read.
     Loading {
@@ -111,7 +111,7 @@ enum Stage {
     },
     /// The log is being read.
     Replaying(Box<Replaying>),
-    /// Its end is being written again.
+    /// The end of the WAL is being rewritten, to make sure that it is durable.
     Proving(Box<Replayed>, Box<wal::Recovered>),
     /// The mark is being updated.
     Marking(Box<Replayed>, Box<wal::Recovered>),
@@ -130,8 +130,8 @@ struct Replaying {
 }
 
 impl Recovery {
-    /// Begins with the listing of the data directory. `bootstrap` counts only when that is empty: a
-    /// member goes by what it began with, whatever its flags say later.
+    /// Begins with the listing of the data directory. `bootstrap` is used only if the directory is empty:
+    /// later starts ignore the bootstrap flags.
     #[must_use]
     pub fn start(
         options: Options,
@@ -167,8 +167,8 @@ impl Recovery {
         }
     }
 
-    /// `--force-new-cluster`: makes this member the only one of its cluster, with what its log and
-    /// its checkpoint still hold. A data directory that holds neither is begun as usual.
+    /// `--force-new-cluster`: makes this member the only one of its cluster, with the data in its WAL and its
+    /// checkpoint. A data directory that has neither is initialized as usual.
     #[must_use]
     pub fn forcing_new_cluster(mut self) -> Self {
         self.alone = true;
@@ -205,8 +205,8 @@ impl Recovery {
         self
     }
 
-    /// Goes on with the bytes that the last step asked for; none at first, and when they could
-    /// not be read.
+    /// Continues with the bytes that the last step requested. Pass None on the first call, after a write, and
+    /// if the read failed.
     pub fn next(&mut self, bytes: Option<Bytes>) -> RecoveryStep {
         self.next_announcing(bytes, &mut |_| {})
     }
@@ -245,8 +245,8 @@ impl Recovery {
         self.obstacle
     }
 
-    /// Where the log ended before its bytes did: what was written there, but not synced before
-    /// the crash, is dropped. Nobody was told of it.
+    /// The torn tail of the WAL that recovery has dropped, if any. It was not synced before the crash, and so
+    /// was never acknowledged.
     #[must_use]
     pub fn dropped(&self) -> Option<wal::Tail> {
         self.dropped
@@ -350,7 +350,8 @@ impl Recovery {
         if let Some(flags) = self.origin.take_if(|_| Bug::LaterFlags.is_planted()) {
             origin.bootstrap.members = flags.bootstrap.members;
         }
-        // A start that ended right behind the record was not counted, and the clock may have gone back.
+        // A start that crashed right after writing the record did not persist its incarnation, and the clock
+        // may have gone back since.
         origin.incarnation = origin.incarnation.min(self.options.incarnation);
         self.origin = Some(origin);
         self.remember()
@@ -370,12 +371,12 @@ impl Recovery {
         }
         let remembered = match bytes.as_ref().and_then(Remembered::decode) {
             Some(remembered) => remembered,
-            // Whoever goes on with what is left goes on without it: another one takes its place.
+            // A forced start uses whatever is left, and writes a new `mark` file.
             None if self.alone => return self.choose(self.checkpoints()),
             None => return Err(RecoveryError::Unreadable(File::Mark)),
         };
         self.remembered = Some(remembered);
-        // The segment with the newest durable record is only removed when a later one has some.
+        // The segment with the newest durable record is removed only after a later segment has records.
         let known = remembered.mark;
         let is_there = |found: &Found| matches!(found.file, File::Segment(n) if n >= known.segment);
         if !self.alone && !self.found.iter().any(is_there) {
@@ -384,7 +385,8 @@ impl Recovery {
         self.choose(self.checkpoints())
     }
 
-    /// A log is never shorter than it was known to be, whatever was replaced in it.
+    /// Fails if the WAL is shorter than the `mark` file says. Replacing entries appends records, so it never
+    /// shortens the WAL.
     fn check_end(&self, found: wal::Mark) -> Result<(), RecoveryError> {
         let Some(note) = self.remembered.filter(|_| !self.alone) else { return Ok(()) };
         if found.record < note.mark.record {
@@ -413,7 +415,7 @@ impl Recovery {
         Ok(RecoveryStep::Write(Vec::from([note.operation()])))
     }
 
-    /// All of them, the newest last.
+    /// The checkpoint files in the data directory, the newest last.
     fn checkpoints(&self) -> Vec<Found> {
         let found = self.found.iter().copied();
         let mut all: Vec<Found> =
@@ -422,7 +424,8 @@ impl Recovery {
         all
     }
 
-    /// Takes the newest checkpoint that was not tried yet; without one, the log's start.
+    /// Loads the newest checkpoint that was not tried yet. If none is left, replays the WAL from its start,
+    /// or bootstraps if there is no WAL.
     fn choose(&mut self, mut untried: Vec<Found>) -> Result<RecoveryStep, RecoveryError> {
         if let Some(file) = untried.pop() {
             let loader = Box::new(Loader::new(self.options.slice_keys).adopting());
@@ -450,8 +453,8 @@ impl Recovery {
         RecoveryStep::Read(DiskRead { file: file.file, offset, length: READ_BYTES })
     }
 
-    /// A part of a checkpoint was read. One that is not whole is passed over: the log may still
-    /// reach back to an older one, and if it does not, its recovery says so.
+    /// Takes the next part of a checkpoint. A damaged checkpoint is skipped, because the WAL may still reach
+    /// back to an older one. If it does not, the WAL's recovery fails.
     fn load(
         &mut self,
         untried: Vec<Found>,
@@ -491,7 +494,8 @@ impl Recovery {
         }
     }
 
-    /// Why the log cannot be used. It need not reach back to a checkpoint that was passed over.
+    /// Converts a WAL error. If a damaged checkpoint was skipped, that is the likely cause, because the WAL
+    /// need not contain the entries that it covered.
     fn blame(&self, error: wal::RecoveryError) -> RecoveryError {
         match self.damage {
             Some(damage) => RecoveryError::Damaged(damage, error),
@@ -558,7 +562,8 @@ impl Recovery {
         }
     }
 
-    /// Which member it is that has a checkpoint and may begin its log behind that.
+    /// The member's ID if it may start a new WAL after its checkpoint: in a forced start, or as an initial
+    /// member without a `mark` file.
     fn begins_behind(&self) -> Option<MemberId> {
         match (self.remembered, &self.origin) {
             (Some(known), _) => known.member.filter(|_| self.alone),
@@ -573,8 +578,8 @@ impl Recovery {
         Some(Life { member, first: origin.incarnation, last, is_founder })
     }
 
-    /// A log that is begun: of a new member, or behind the checkpoint of one that has lost its own
-    /// and goes on alone.
+    /// A new, empty WAL that starts after `checkpoint`: for a new member, or for a forced start whose WAL is
+    /// lost.
     fn log_behind(&self, checkpoint: Position, identity: wal::Identity) -> wal::Recovered {
         wal::Recovered {
             wal: Wal::create(identity, self.options.segment_bytes),
@@ -588,7 +593,7 @@ impl Recovery {
         }
     }
 
-    /// There is no log yet.
+    /// Starts a member that has no WAL yet, with an empty state.
     fn bootstrap(&mut self) -> Result<RecoveryStep, RecoveryError> {
         let Some(origin) = &self.origin else { return Err(RecoveryError::Empty) };
         let identity = wal::Identity {
@@ -629,16 +634,18 @@ impl Recovery {
     }
 }
 
-/// Whether a start on these files goes by its initial flags, and needs a [`Bootstrap`]. `has_run` if an
-/// earlier start was counted there: then no files at all are a loss, and no beginning.
+/// Whether a start on these files uses the `--initial-*` flags, and so needs a [`Bootstrap`].
+///
+/// `has_run` means that the directory records an earlier start. Having no files then means data loss, not a
+/// first start.
 #[must_use]
 pub fn needs_bootstrap(found: &[Found], has_run: bool, is_forced: bool) -> bool {
     let has_run = has_run && !Bug::ForgottenStart.is_planted();
     found.is_empty() && !has_run || is_forced && is_first(found)
 }
 
-/// Whether a data directory holds nothing that a member could go on with. A mark alone says that it
-/// did: that is no start as new, unless it is forced.
+/// Whether a data directory has no data to recover. A lone `mark` file shows that it once had some, so only a
+/// forced start may then bootstrap.
 fn is_first(found: &[Found]) -> bool {
     found.iter().all(|found| found.file == File::Mark)
 }

@@ -1,16 +1,15 @@
-//! What members tell each other of themselves once a second: the cluster's time, and what their
-//! states amount to.
+//! The reports that members exchange once a second: the cluster time, and state hashes that reveal
+//! corruption.
 //!
-//! Whoever has applied the same entries holds the same state, and the hash of it is always at hand.
-//! **The minority is wrong**: where a majority of voters has another hash at the same index, memory,
-//! a disk or a bug has spoilt this member's state. Then it *fences* itself: it applies nothing, shows
-//! nothing, and asks the leader for a state newer than its own, until that is in place, however long
-//! it takes. Its log is right: it may even have to lead, but only to hand over. When no hash has a
-//! majority, nobody can say who is right: operators are told, and nobody is fenced.
+//! Members that have applied the same entries have the same state, whose hash is always available. **The
+//! minority is wrong**: if a quorum of voters agrees on another hash at the same index, this member's state
+//! was corrupted by memory, a disk or a bug. The member then *fences* itself: it stops applying and serving,
+//! and keeps requesting a newer snapshot from the leader until one is installed. Its log is still valid, so
+//! it may have to become the leader, but only to transfer leadership. If no hash has a quorum, the mismatch
+//! is reported to the operator and no member is fenced.
 //!
-//! Members are seldom at the same index when they speak. So each keeps its hashes at the newest
-//! multiples of a few powers of two: in a quiet cluster the small ones coincide, in a busy one the
-//! large ones.
+//! Members are seldom at the same index when they report. So each keeps its hashes at the newest multiples of
+//! a few powers of two: in a quiet cluster the small ones coincide, in a busy one the large ones.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -29,24 +28,24 @@ use crate::time::{Duration, Instant, WallTime};
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Hashes are kept at the newest multiple of each of these.
 const DISTANCES: [u64; 4] = [1 << 9, 1 << 12, 1 << 15, 1 << 19];
-/// Hashes of one report: those, and the present one.
+/// A report has at most one hash per distance, plus the current hash.
 const HASHES_MAX: usize = DISTANCES.len() + 1;
 
-/// The hash of a state, and the index of the entry that made it so.
+/// An applied index, and the hash of the state at that index.
 type StateHash = (Index, u64);
 
-/// What a member tells of itself.
+/// A member's periodic report to its peers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     /// The term of the last entry that its disk holds.
     pub last_term: Term,
-    /// And its index.
+    /// The index of that entry.
     pub last_index: Index,
     /// The cluster's time, if the member knows it.
     pub time: Option<WallTime>,
     /// Its state's hashes at some indexes, ascending.
     pub hashes: Vec<StateHash>,
-    /// Its state is wrong: the leader is to send one from behind this index.
+    /// Set if the member is fenced: it requests a snapshot newer than this index from the leader.
     pub wants_behind: Option<Index>,
 }
 
@@ -77,7 +76,7 @@ impl Hashes {
         }
     }
 
-    /// Those that are known, and the present one, ascending.
+    /// The recorded hashes and the current one, in index order.
     pub(crate) fn with(&self, present: Option<StateHash>) -> Vec<StateHash> {
         let all: BTreeMap<Index, u64> = self.newest.into_iter().flatten().chain(present).collect();
         all.into_iter().collect()
@@ -87,18 +86,19 @@ impl Hashes {
 /// What the voters' hashes say of this member's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Judgement {
-    /// A majority agrees with this member, and these do not.
+    /// A quorum agrees with this member. The listed voters have a different hash.
     Right(Vec<MemberId>),
-    /// A majority agrees on another state than this member's.
+    /// A quorum agrees on a different hash than this member's.
     Wrong,
-    /// All have spoken, and no state has a majority; or all others say that theirs are wrong.
+    /// All voters have reported and no hash has a quorum, or this member is outvoted but all other voters are
+    /// fenced.
     Undecided,
 }
 
-/// What another member said last.
+/// A peer's latest report.
 struct Heard {
     hashes: Vec<StateHash>,
-    /// Its state is wrong, as it knows itself.
+    /// The peer has fenced itself.
     is_fenced: bool,
 }
 
@@ -108,7 +108,7 @@ struct Heard {
 pub(crate) struct Reports {
     due: Instant,
     heard: BTreeMap<MemberId, Heard>,
-    /// What operators were told last, and of which index.
+    /// The judgement that was last reported to the operator, and its index.
     told: Option<(Index, Judgement)>,
     disagreements: Disagreements,
 }
@@ -119,12 +119,12 @@ impl Reports {
         self.due
     }
 
-    /// Somebody is there who should hear at once, or this member has become the leader.
+    /// Makes the next report due at once, as when a peer connects or this member becomes the leader.
     pub(crate) fn hurry(&mut self) {
         self.due = Instant(0);
     }
 
-    /// Another state is in place: what is found of it is news.
+    /// Forgets earlier findings after a snapshot has replaced the state, so that a new mismatch is reported.
     pub(crate) fn begin_anew(&mut self) {
         (self.told, self.disagreements) = Default::default();
     }
@@ -176,12 +176,12 @@ impl Replica {
         self.machine.state().membership().members.len() <= 1
     }
 
-    /// When this member is to report next; never if there is nobody to hear it.
+    /// When the next report is due. None in a single-member cluster.
     pub(crate) fn report_due(&self) -> Option<Instant> {
         (!self.is_alone()).then(|| self.reports.due())
     }
 
-    /// Reports to everybody, if it is time.
+    /// Sends a report to all connected members if one is due.
     pub(crate) fn advance_reports(&mut self, effects: &mut Effects) {
         let now = self.now.monotonic;
         if self.is_alone() || now < self.reports.due {
@@ -206,7 +206,7 @@ impl Replica {
         }
     }
 
-    /// A peer has reported. Members only are believed.
+    /// Handles a peer's report. Reports from non-members are ignored.
     pub(crate) fn on_report(&mut self, from: MemberId, report: Report, effects: &mut Effects) {
         let members = &self.machine.state().membership().members;
         if !members.contains_key(&from) || report.hashes.len() > HASHES_MAX {
@@ -234,7 +234,8 @@ impl Replica {
         }
     }
 
-    /// One member's state goes wrong again and again, while its clock is young.
+    /// A planted bug: repeatedly corrupts the state of the member with the lowest ID during the first five
+    /// seconds of its monotonic clock.
     fn spoil_state(&mut self) {
         let first = self.machine.state().membership().members.keys().next();
         let is_young = self.now.monotonic < Instant(0) + INTERVAL * 5;
@@ -247,8 +248,8 @@ impl Replica {
         }
     }
 
-    /// Whether what is applied here may be read: it is right as far as anybody knows, and no older
-    /// than the member itself, or than what it showed before its restart.
+    /// Whether clients may read the applied state. It must not be known to be corrupt, predate the member's
+    /// joining, or be older than what the member served before its restart.
     pub(crate) fn shows_state(&self) -> bool {
         self.has_caught_up() && self.machine.has_caught_up()
     }
@@ -271,7 +272,8 @@ impl Replica {
             }
             match judgement {
                 Judgement::Wrong => self.raft.fence(index),
-                // The proof was forged, or nobody is left who could know better.
+                // The hashes that caused the fence were false, or no voter is left that could supply a better
+                // state.
                 _ if self.raft.fenced_at().is_some_and(|wrong| index >= wrong) => {
                     self.raft.lift_fence();
                     self.machine.state_mut().v3_mut().hit_all();
@@ -288,8 +290,8 @@ impl Replica {
         }
     }
 
-    /// A leader whose state is wrong makes way for the voter that holds most of the log, of those who
-    /// do not say the same of theirs.
+    /// Transfers leadership away from a fenced leader. Among the active voters that are not fenced, it
+    /// prefers one that is fit to lead, and then the highest match index.
     fn hand_over(&mut self, voters: &BTreeSet<MemberId>) {
         let now = self.now.monotonic;
         let others = voters.iter().copied().filter(|voter| *voter != self.member);
@@ -297,12 +299,13 @@ impl Replica {
             .filter(|voter| self.raft.is_active(now, *voter) && !self.reports.says_fenced(*voter));
         if let Some(best) = fit.max_by_key(|it| (self.raft.is_fit(*it), self.raft.match_index(*it)))
         {
-            // If it cannot take over, somebody else can when this is tried again.
+            // A failed transfer is retried at the next review, possibly with another voter.
             let _ = self.raft.transfer(now, Some(best), &mut self.out);
         }
     }
 
-    /// Tells what was not told before. Hashes of older entries say nothing new.
+    /// Reports a changed judgement to the operator. A judgement at an older index than the last one is
+    /// ignored.
     fn tell_operator(&mut self, index: Index, judgement: Judgement, effects: &mut Effects) {
         let told = self.reports.told.as_ref();
         if told.is_some_and(|(newest, _)| index < *newest) {
@@ -324,15 +327,15 @@ impl Replica {
         self.reports.told = Some((index, judgement));
     }
 
-    /// Leader: a member's state is wrong since some entry up to `behind`. It is sent a newer
-    /// checkpoint; until there is one, each of its reports asks again.
+    /// On the leader: sends a fenced member a snapshot newer than `behind`. Until such a checkpoint exists,
+    /// each report of that member repeats the request.
     fn renew_state(&mut self, to: MemberId, behind: Index, effects: &mut Effects) {
         let can_help = self.raft.role() == RoleName::Leader && self.raft.fenced_at().is_none();
         if !can_help || self.storage.send_newer(self.now.monotonic, to, behind) {
             return;
         }
         if self.machine.applied().index <= behind {
-            // Nothing has happened since. An entry that changes nothing makes the next state.
+            // A newer checkpoint needs a newer entry, so propose a harmless one.
             self.write_own(Body::V2Sync, effects);
         }
     }

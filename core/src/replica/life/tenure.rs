@@ -17,8 +17,8 @@ use crate::codec::{Reader, Write};
 use crate::format::Level;
 use crate::time::Duration;
 
-/// Whether the cluster has a past under an older version. A member adopts the greatest value that
-/// it hears, so the knowledge outlives the members that had it first.
+/// Whether an older version has ever run in the cluster. A member adopts the greatest value that a peer
+/// reports, so the knowledge outlives the members that had it first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Provenance {
     /// The member joined the cluster, and has not been told yet.

@@ -1,12 +1,12 @@
-//! `--force-new-cluster`: a member that has lost the others for good begins again alone.
+//! `--force-new-cluster`: a member that has permanently lost its peers restarts as a single-member cluster.
 //!
-//! The whole log stays, because the commit index on disk lags behind the acknowledged writes. So do
-//! the ids of the member and of its cluster. The others are removed by entries that count as committed from the start:
-//! the member alone decides. Those that come back are told that they were removed, and end, however many they are:
-//! what they have written in the meantime goes with them. The last entries begin a
-//! new [history](crate::history).
+//! The whole log is kept, because the commit index on disk lags behind the acknowledged writes. The member ID
+//! and the cluster ID are kept too. The other members are removed by entries that are written as already
+//! committed. If they come back, they learn of their removal and exit, however many they are, and the writes
+//! that they have accepted in the meantime are not merged. The last entries begin a new
+//! [history](crate::history).
 //!
-//! Recovery writes those entries itself. The peers yield as soon as they hear of the new history, so no
+//! Recovery writes those entries itself. The peers yield as soon as they learn of the new history, so no
 //! crash after that may lead back to the old one.
 
 use alloc::vec::Vec;
@@ -35,8 +35,10 @@ pub(super) fn keeps(entry: &Entry, member: MemberId) -> bool {
         || Command::decode(entry.payload.clone()).is_ok_and(|command| command.body != removal)
 }
 
-/// What takes the place of everything behind the last applied entry. The cluster's time goes on from
-/// where it was: nodes that are to end would else wait for a wall clock.
+/// The batch of a forced start, which replaces everything after the last applied entry.
+///
+/// Its commands reuse the state's last timestamp, so that the expiry of v2 TTLs does not come to depend on a
+/// wall clock.
 pub(crate) fn batch(
     state: &State,
     member: MemberId,
@@ -84,8 +86,8 @@ pub(super) fn persist(
     (operations, note)
 }
 
-/// The commands that begin a new history after the entry `last`. Without a cluster key, the one that
-/// this member draws as the leader does that.
+/// The commands that begin a new history after the entry `last`. Empty if there is no cluster key yet: the
+/// key that this member generates as the leader then begins the history.
 fn fork(state: &State, last: Index, seed: u64) -> Vec<Body> {
     let Some((key, parent)) = state.cluster_key().zip(state.history()) else { return Vec::new() };
     match state.level() >= Level::Three {

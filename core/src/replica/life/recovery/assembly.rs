@@ -28,7 +28,7 @@ pub(crate) struct Parts {
     pub(crate) applied: Position,
     pub(crate) published: Option<Published>,
     pub(crate) superseded: Vec<File>,
-    /// None once the log holds a command of it.
+    /// None once the log holds a command that this member has proposed from this data directory.
     pub(crate) life: Option<Life>,
     pub(crate) beginning: Beginning,
     /// A self-repair is not complete.
@@ -37,7 +37,8 @@ pub(crate) struct Parts {
 }
 
 impl Recovery {
-    /// What the mark says. Without a mark, no version has run here for more than a moment.
+    /// The tenure from the `mark` file, or an initial one. Without that file, no version has run here for
+    /// more than a moment.
     fn tenure(&self, has_checkpoint: bool) -> Tenure {
         let provenance = match (self.remembered, &self.origin) {
             (Some(note), _) => return note.tenure.unwrap_or_default(),
@@ -50,8 +51,8 @@ impl Recovery {
         Tenure { provenance, is_native, ..Tenure::default() }
     }
 
-    /// Puts the replica together. The log of a founder that holds nothing yet is given its first
-    /// entries; that of a member which joins waits for the leader's.
+    /// Builds the replica. An initial member with an empty log gets its bootstrap entries. A joining member
+    /// waits for the leader's entries.
     pub(super) fn assemble(
         &mut self,
         replayed: Replayed,

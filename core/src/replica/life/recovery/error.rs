@@ -1,4 +1,4 @@
-//! Why a member cannot start, and how its operator can go on.
+//! Why a member cannot start, and what the operator can do about it.
 
 use alloc::string::{String, ToString};
 use core::fmt;
@@ -15,66 +15,66 @@ const RESTORED: File = File::Checkpoint(Bootstrap::FOUNDED_BEHIND.index.0);
 /// Why a data directory cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecoveryError {
-    /// There is no log, and nothing says how the member began.
+    /// There is neither a WAL nor an `origin` file.
     Empty,
-    /// The record of how the member began is damaged, by this rule.
+    /// The `origin` file is corrupt. Holds the reason.
     Origin(&'static str),
-    /// The file is there, but the disk does not read it.
+    /// The file exists, but cannot be read.
     Unreadable(File),
-    /// A checkpoint is damaged, and the log does not do without it.
+    /// A checkpoint is damaged, and recovery from the WAL without it has failed.
     Damaged(Damage, wal::RecoveryError),
-    /// The file is of another cluster or member than the log.
+    /// The file belongs to a different cluster or member than the WAL.
     Foreign(File),
-    /// A cluster of its own is asked of a member that the log does not name.
+    /// `--force-new-cluster` was given, but this member is not in the recovered membership.
     NotAMember(MemberId),
-    /// The log holds a committed command that this build does not understand.
+    /// The log holds a committed command that this version cannot decode.
     UnknownCommand(Index),
-    /// The log is not what it must be.
+    /// The WAL cannot be recovered.
     Log(wal::RecoveryError),
     /// The log is gone, or ends before what is known to have been durable.
     Lost {
-        /// What was.
+        /// The end of the WAL according to the `mark` file.
         known: wal::Mark,
-        /// What the log ends with; none if the file is not there.
+        /// The actual end of the WAL. None if the segment is missing.
         found: Option<wal::Mark>,
     },
-    /// A WAL segment is missing, or shorter than it was prepared.
+    /// A WAL segment is missing, or shorter than its preallocated length.
     Truncated {
-        /// What was prepared.
+        /// The segment and its preallocated length.
         prepared: wal::Extent,
         /// The length of the file; none if it is missing.
         found: Option<u64>,
     },
     /// The directory is in the middle of a self-repair, and holds only a part of the data.
     Repairing,
-    /// The `repair` file is damaged, by this rule.
+    /// The `repair` file is corrupt. Holds the reason.
     RepairFile(&'static str),
 }
 
-/// How to go on with a member that has lost what it had.
+/// The advice for a member that has lost data.
 const WAYS_BACK: &str = "If the file was moved, move it back. Otherwise this member has lost \
                          acknowledged writes: remove it from the cluster and add it again with an \
                          empty data directory. If it is the only member left, start it once with \
                          --force-new-cluster to continue with the remaining data, or export that \
                          with: quorractl snapshot save --data-dir DIR --salvage FILE";
 
-/// How to go on with a member whose files are damaged.
+/// The advice for a member whose files are damaged.
 const REPLACE: &str = "Check the disk. Then remove this member from the cluster and add it again \
                        with an empty data directory. If no member is intact, restore a backup, or \
                        export what is intact with: quorractl snapshot save --data-dir DIR \
                        --salvage FILE";
 
-/// How to go on with files that a newer version wrote.
+/// The advice for files that a newer version wrote.
 const UPGRADE: &str = "Start that version or a newer one";
 
 /// What is wrong with a checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Damage {
-    /// Which.
+    /// The damaged file.
     pub(super) file: File,
-    /// The first chunk that is not what it must be, in bytes from the file's start.
+    /// The byte offset of the first invalid chunk.
     pub(super) offset: u64,
-    /// The rule that is broken, in a few words.
+    /// A short description of the check that failed.
     pub(super) reason: &'static str,
     /// The file does not hold the bytes that were written.
     pub(super) is_garbled: bool,

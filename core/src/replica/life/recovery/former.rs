@@ -23,7 +23,7 @@ pub struct Former {
     pub membership: Membership,
     /// Its history, if it has one.
     pub history: Option<HistoryId>,
-    /// The history that drew its cluster key. The two differ after a forced start.
+    /// The history that generated its cluster key. It differs from `history` after a forced start.
     pub root: Option<HistoryId>,
     /// The member could also start without being forced.
     pub is_intact: bool,

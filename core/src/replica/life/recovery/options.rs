@@ -1,4 +1,4 @@
-//! What a start is told.
+//! The options with which a replica starts.
 
 use alloc::string::String;
 
@@ -14,21 +14,21 @@ pub struct Options {
     ///
     /// [`Bootstrap`]: crate::replica::Bootstrap
     pub raft: raft::Options,
-    /// Which start of the data directory this is; kept beside it by the driver.
+    /// The number of this start. The driver persists it.
     pub incarnation: Incarnation,
-    /// Fixes every random choice of this start.
+    /// Seeds every random choice of this start.
     pub seed: u64,
     /// The size of a log segment, see `limits`.
     pub segment_bytes: u64,
-    /// A checkpoint starts when the log since the last one exceeds this, or the state's size.
+    /// The minimum number of bytes that a routine checkpoint must replace: see `storage::restart_cost`.
     pub checkpoint_log_bytes: u64,
     /// A chunk of a checkpoint is closed when it holds this much, see `limits`.
     pub checkpoint_chunk_bytes: usize,
-    /// `--snapshot-count`: entries kept behind a checkpoint for lagging followers.
+    /// `--snapshot-count`: how many entries before a checkpoint are retained for lagging followers.
     pub entries_kept: u64,
-    /// The parts in which a snapshot travels, see `limits`.
+    /// The size of each part of a snapshot transfer, see `limits`.
     pub snapshot_part_bytes: usize,
-    /// Past events that v2 watches may begin in, see `limits`. The same for every member.
+    /// How many past events are retained for v2 watches, see `limits`. The same for every member.
     pub v2_history_events: usize,
     /// Keys that one slice of long work visits.
     pub slice_keys: usize,
@@ -40,13 +40,14 @@ pub struct Options {
     pub auto_compaction: AutoCompaction,
     /// `--max-learners` and `--auto-promote`
     pub learners: LearnerPolicy,
-    /// How often a leader logs what leases have left (the gate `LeaseCheckpoint`); none is never.
+    /// How often the leader replicates the remaining TTLs of leases (feature gate `LeaseCheckpoint`). None is
+    /// never.
     pub lease_checkpoint_interval: Option<Duration>,
     /// `--strict-reconfig-check`
     pub strict_reconfig_check: bool,
-    /// `--auth-token-ttl`: how long a token counts after it was used last. None if tokens are signed, and
-    /// say it themselves.
+    /// `--auth-token-ttl`: how long a simple token stays valid after its last use. None for JWTs, which carry
+    /// their own expiry.
     pub token_ttl: Option<Duration>,
-    /// What this build announces as its version, `3.7.4`.
+    /// The etcd version that this binary announces, such as `3.7.4`.
     pub version: String,
 }

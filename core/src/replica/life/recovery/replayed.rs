@@ -1,4 +1,4 @@
-//! What a start has made of checkpoint and log so far.
+//! The state that recovery builds from the checkpoint and the WAL.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -11,14 +11,14 @@ use crate::replica::life::origin::Life;
 use crate::replica::snapshots::outbound::Published;
 use crate::store::State;
 
-/// Committed entries that stay in memory after a start.
+/// How many bytes of committed entries stay in memory after a start.
 const RECENT_BYTES_MAX: usize = 16 << 20;
 /// They take at most this fraction of the memory limit.
 const RECENT_PART: usize = 256;
 /// The same for v2's event history. The log does not say when a shortage of memory had trimmed it.
 const V2_HISTORY_PART: usize = 32;
 
-/// What checkpoint and log came to so far.
+/// The result of the replay so far.
 pub(super) struct Replayed {
     pub(super) state: State,
     pub(super) applied: Position,
@@ -28,7 +28,7 @@ pub(super) struct Replayed {
     pub(super) superseded: Vec<File>,
     /// The newest committed entries, for followers that lag a little.
     pub(super) recent: Recent,
-    /// Of which no command was met yet.
+    /// None once the replay has found a command that this member has proposed from this data directory.
     pub(super) life: Option<Life>,
 }
 
