@@ -1,11 +1,11 @@
-//! Notices the times that a restore cannot rely on.
+//! Detects clock jumps, which make a range of times unreliable for a point-in-time restore.
 
 use crate::backup::Point;
 use crate::backup::note::{CLOCK_TOLERANCE, Jump};
 use crate::raft::Entry;
 use crate::time::{Duration, Now, WallTime};
 
-/// The times over which the stamps go back in the entries after `start`.
+/// The time range over which timestamps go backwards in the entries after `start`, if they do.
 pub(super) fn repeated_times(start: Point, entries: &[Entry]) -> Option<Jump> {
     let steps = entries.iter().scan(start, |point, entry| {
         let to = point.time;
@@ -21,18 +21,19 @@ pub(super) fn repeated_times(start: Point, entries: &[Entry]) -> Option<Jump> {
 pub(super) struct ClockWatch {
     /// The last reading of a leader's wall clock.
     last: Option<Now>,
-    /// The times in doubt that the target does not know yet, and the last ones that it does.
+    /// The unreliable time range that is not yet recorded in the target. `noted` is the last one that is.
     unnoted: Option<Jump>,
     noted: Option<Jump>,
 }
 
 impl ClockWatch {
-    /// Another member leads. A difference to its clock is a jump if this member takes over.
+    /// Records the wall clock of another leader. If this member takes over, a difference between the two
+    /// clocks counts as a jump.
     pub(super) fn follow(&mut self, leader: Now) {
         self.last = Some(leader);
     }
 
-    /// This member leads, and would stamp a command with `stamp`.
+    /// Checks for a jump on the leader. `stamp` is the timestamp that a command would get now.
     pub(super) fn observe(&mut self, now: Now, stamp: WallTime) {
         if let Some(last) = self.last.replace(now) {
             let passed = now.monotonic.since(last.monotonic);

@@ -16,16 +16,16 @@ use crate::time::{Duration, Instant, Now, WallTime};
 
 /// The longest wait before a failed task is repeated.
 const RETRY_MAX: Duration = Duration::from_secs(10);
-/// A read-index round that takes longer has been dropped.
+/// A read-index round that takes longer is presumed lost, and is retried.
 const BARRIER_RETRY: Duration = Duration::from_secs(2);
-/// Each member looks at the target after so many log intervals.
+/// Each member checks the target once per this many log intervals.
 const INTERVALS_PER_CHECK: u32 = 6;
 
 pub(super) fn check_interval(policy: &Policy) -> Duration {
     policy.log_interval * INTERVALS_PER_CHECK
 }
 
-/// A small task that takes longer is reported.
+/// How long a short task may take before it is reported as stuck.
 pub(super) fn patience(policy: &Policy) -> Duration {
     check_interval(policy) + RETRY_MAX
 }
@@ -34,7 +34,7 @@ pub(super) fn patience(policy: &Policy) -> Duration {
 pub(super) struct Context<'a> {
     pub(super) now: Now,
     pub(super) member: MemberId,
-    /// It has a cluster key.
+    /// Always has a cluster key.
     pub(super) state: &'a State,
     pub(super) applied: Index,
     pub(super) policy: &'a Policy,
@@ -59,37 +59,40 @@ impl Context<'_> {
         id
     }
 
-    /// When to repeat a task that has failed so often in a row.
+    /// When to retry a task after this number of consecutive failures.
     pub(super) fn retry_at(&self, failures: u32) -> Instant {
         let pause = Duration::from_millis(250) * (1 << failures.min(6));
         self.now.monotonic + pause.min(RETRY_MAX).min(self.policy.log_interval * 2)
     }
 }
 
-/// A moment at which this member still led, and before which it has applied every acknowledged write.
+/// A point in time for a `Barrier` to confirm: this member was still the leader then, and has applied every
+/// write that was acknowledged before.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Moment {
     pub(super) now: Now,
-    /// By the clock that stamps commands.
+    /// The cluster time, which commands are stamped with.
     pub(super) time: WallTime,
     pub(super) applied: Index,
 }
 
-/// Confirms moments with read-index rounds. Without that, a deposed leader would state that nothing
-/// was written, and take its successor's entries for those of another cluster.
+/// Confirms moments with read-index rounds.
+///
+/// Without that, a deposed leader would record that the backup is complete, and would mistake its successor's
+/// uploads for those of another cluster.
 #[derive(Default)]
 pub(super) struct Barrier {
     /// The number of the last round that was begun, and the highest one that is waited for.
     begun: u64,
     wanted: u64,
-    /// The rounds that are under way confirm this moment, from this number on.
+    /// The moment that awaits confirmation. Any round with at least this number confirms it.
     pending: Option<(u64, Moment)>,
     retry: Instant,
     passed: Option<(u64, Moment)>,
 }
 
 impl Barrier {
-    /// Asks for a moment that is not before now.
+    /// Requests a confirmed moment no earlier than now. Returns the round number to give to `passed`.
     pub(super) fn ask(&mut self) -> u64 {
         self.wanted = self.begun + 1;
         self.wanted

@@ -15,12 +15,12 @@ use crate::time::{Duration, Instant, WallTime};
 const IDLE_INTERVALS: u32 = 24;
 const IDLE_TIME_MAX: Duration = Duration::from_secs(24 * 3_600);
 
-/// Each order has the entry that its checkpoint must reach.
+/// The `Index` of a stage is the entry that the uploaded checkpoint must include.
 #[derive(Clone, Copy)]
 enum Stage {
     Idle,
     Confirming(u64),
-    /// For a checkpoint, and after a failure for the time to try again.
+    /// Waiting for a checkpoint or, after a failure, for the retry time.
     Waiting(Index, FullOrder, Option<Instant>),
     Storing(JobId, Index, FullOrder),
 }
@@ -56,12 +56,12 @@ impl FullUpload {
         }
     }
 
-    /// Since when it is under way, if it is.
+    /// When the backup in progress became due. None if idle.
     pub(super) fn busy_since(&self) -> Option<Instant> {
         (!matches!(self.stage, Stage::Idle)).then_some(self.since)
     }
 
-    /// The last entry that the ordered backup is sure to have.
+    /// The last entry that the backup in progress is guaranteed to include.
     pub(super) fn ordered(&self) -> Option<Index> {
         match self.stage {
             Stage::Waiting(index, ..) | Stage::Storing(_, index, _) => Some(index),
@@ -69,7 +69,8 @@ impl FullUpload {
         }
     }
 
-    /// Skips the backup that is due if it would equal `latest`. Returns the time at which that was current.
+    /// Skips the backup that is due if it would equal `latest`. Returns the time at which `latest` was
+    /// confirmed to be current.
     pub(super) fn skip(
         &mut self,
         latest: Option<Piece>,
@@ -84,7 +85,7 @@ impl FullUpload {
         Some(moment.now.wall)
     }
 
-    /// Without a `series`, the backup begins one.
+    /// Starts or continues a full backup. Without a `series`, the backup begins a new one.
     pub(super) fn advance(
         &mut self,
         series: Option<Series>,
@@ -100,7 +101,7 @@ impl FullUpload {
             && let Some(moment) = context.barrier.passed(number)
         {
             let idle_time = context.policy.full_interval.saturating_mul(IDLE_INTERVALS);
-            // An operator who has asked meanwhile gets the next one.
+            // If an operator has requested a backup in the meantime, the next one must not be skipped.
             if self.due > self.since {
                 self.skips_until = self.since + idle_time.min(IDLE_TIME_MAX);
             }
@@ -134,7 +135,7 @@ impl FullUpload {
         match (core::mem::replace(&mut self.stage, Stage::Idle), outcome) {
             (Stage::Storing(_, index, order), Outcome::Failed(reason, attempted)) => {
                 let order = FullOrder { attempted: attempted.or(order.attempted), ..order };
-                // The file may be damaged, so ask for a new checkpoint, but ever more rarely.
+                // The file may be damaged, so request a new checkpoint, with exponential backoff.
                 let is_suspect = self.failures >= 2 && self.failures.is_power_of_two();
                 let index = if is_suspect { context.applied } else { index };
                 self.stage = Stage::Waiting(index, order, Some(context.retry_at(self.failures)));

@@ -28,16 +28,16 @@ pub(super) struct Leadership {
 }
 
 impl Leadership {
-    /// The most that this cluster can have stored, if this member still leads.
+    /// An upper bound on what this cluster can have uploaded, provided that this member is still the leader.
     pub(super) fn extent(self, context: &Context<'_>) -> Extent {
-        // A member that stops may upload in a term in which another one has led.
+        // During shutdown, a member may upload in a term in which another member was the leader.
         let led = context.now.monotonic.since(self.since).as_millis() as u64;
         let uptime = if context.is_stopping { u64::MAX } else { led };
         Extent { index: context.applied, term: self.term, uptime }
     }
 }
 
-/// What the rest of the schedule must know.
+/// What a log upload reports to its session.
 pub(super) enum Event {
     /// Every write before this moment is stored.
     Complete(Moment),
@@ -51,7 +51,7 @@ enum Stage {
     Confirming(u64),
     Reading(ReadId, DiskRead),
     Storing(JobId, Step),
-    /// The step has failed, and is repeated then.
+    /// The step has failed, and is retried at this time.
     Pausing(Instant, Step),
 }
 
@@ -67,13 +67,13 @@ pub(super) struct LogUpload {
     failures: u32,
     /// The last entry of the round.
     last: Index,
-    /// When the round began. None in the last one of a member that stops.
+    /// When the round began. None for the final round at shutdown.
     moment: Option<Moment>,
-    /// Those that were read and not stored yet.
+    /// The entries that were read from the WAL and are not uploaded yet.
     entries: Vec<Entry>,
-    /// Notes that must not arrive later than the next entries.
+    /// Notes that must be uploaded before the next entries.
     pub(super) facts: Vec<Fact>,
-    /// The last step back of their stamps that was noted.
+    /// The last backward jump of entry timestamps for which a note was uploaded.
     noted: Option<Jump>,
 }
 
@@ -187,7 +187,7 @@ impl LogUpload {
         }
         // A piece ends with a command, whose stamp lets the next leader recognize it.
         while self.entries.pop_if(|entry| entry.kind == EntryKind::Empty).is_some() {}
-        // The leader that stamped them may have ended before it noted the jump of its clock.
+        // The leader that stamped these entries may have stopped before it recorded its clock jump.
         if let Some(jump) = repeated_times(self.tip, &self.entries)
             && self.noted.replace(jump) != Some(jump)
         {

@@ -1,5 +1,5 @@
-//! The backup schedule. The leader runs a session, and each follower checks that it could. All keep the
-//! WAL that the next upload needs, and report to each other.
+//! The backup schedule. The leader runs a session, and each follower checks that it could take over. All
+//! members retain the WAL that the next upload needs, and report to each other.
 //!
 //! The log, full backups, audits and verification are independent jobs, so none holds up another.
 
@@ -34,7 +34,7 @@ use crate::raft::Index;
 use crate::store::command::Body;
 use crate::time::{Duration, Instant, Now, WallTime};
 
-/// A connected member that sends no report for so long has no backup target.
+/// A connected member that sends no report for this long is assumed to have no backup target.
 const REPORT_PATIENCE: Duration = Duration::from_secs(5);
 
 /// A member's own work on the backup. [`Replica::backup_health`] has the whole cluster's.
@@ -62,13 +62,13 @@ impl BackupStatus {
     }
 }
 
-/// What a member with a backup target has.
+/// The backup state of a member that has a backup target.
 pub(super) struct Backups {
     policy: Policy,
     safeguards: Safeguards,
     barrier: Barrier,
     schedule: Schedule,
-    /// A member that stops uploads the rest of its log until then.
+    /// The deadline of the final log upload at shutdown.
     stop_by: Option<Instant>,
 }
 
@@ -133,7 +133,8 @@ impl Replica {
         })
     }
 
-    /// A member that is still joining, or runs an older version, sends no report either.
+    /// Whether a peer should have sent a report by now if it had a backup target. One that is still joining,
+    /// or runs an older version, sends none in any case.
     fn is_silent_about_backups(&self, peer: MemberId) -> bool {
         self.exchanges_backup_reports(peer)
             && self.peers.connected_for(self.now.monotonic, peer, REPORT_PATIENCE)
@@ -199,7 +200,7 @@ impl Replica {
         }
     }
 
-    /// Sends a report to the peers, and proposes the leader's record if the state has another one.
+    /// Sends a report to the peers. The leader also proposes its backup record if the replicated one differs.
     fn send_backup_report(&mut self, report: &Report, effects: &mut Effects) {
         for peer in self.membership().members.keys() {
             if self.exchanges_backup_reports(*peer) {
@@ -260,7 +261,7 @@ impl Replica {
         });
     }
 
-    /// The member stops. It uploads the rest of its log first, unless another member leads.
+    /// Starts the final log upload at shutdown, unless another member is the leader.
     pub(super) fn begin_last_upload(&mut self) {
         let is_needed = self.raft.leader().is_none_or(|leader| leader == self.member)
             && !self.is_frozen
@@ -273,7 +274,7 @@ impl Replica {
         }
     }
 
-    /// Until when a member that stops waits for its last upload, if it still does.
+    /// Until when the shutdown waits for the final upload. None if it need not wait any longer.
     pub(super) fn last_upload_deadline(&self) -> Option<Instant> {
         let backups = self.backups.as_ref()?;
         let deadline = backups.stop_by.filter(|deadline| self.now.monotonic < *deadline)?;

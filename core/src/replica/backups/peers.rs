@@ -1,4 +1,4 @@
-//! What the other members have reported about the backup, and which key that allows.
+//! The other members' backup reports, and the check of this member's encryption key against them.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -10,12 +10,12 @@ use crate::plant::Bug;
 use crate::raft::{Index, Term};
 use crate::time::{Duration, Instant, WallTime};
 
-/// See the module. A member without a backup target keeps them too.
+/// The peers' backup reports. A member without a backup target keeps them too.
 #[derive(Default)]
 pub(in crate::replica) struct PeerReports {
-    /// Of the connected members.
+    /// The latest report of each connected member.
     pub(super) reports: BTreeMap<MemberId, Report>,
-    /// The last `--backup-keep` of each, also while it is down.
+    /// The last reported `--backup-keep` of each member, which is kept while the member is down.
     pub(super) retentions: BTreeMap<MemberId, Retention>,
     /// What the last leader has stored, which may have been this member.
     pub(super) stored: Option<(Record, Index)>,
@@ -50,7 +50,8 @@ impl Context<'_> {
         self.state.backup_record().or_else(|| self.peers.stored.as_ref().map(|(record, _)| record))
     }
 
-    /// A member with a shorter `--backup-keep` does not delete what another one would keep.
+    /// The combined retention of all members, so that one with a shorter `--backup-keep` does not delete what
+    /// another would keep.
     pub(super) fn retention(&self) -> Retention {
         let others = self
             .state

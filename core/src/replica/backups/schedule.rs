@@ -22,11 +22,12 @@ pub(super) struct Schedule {
     pub(super) session: Option<Session>,
     /// The status while there is no session.
     idle: BackupStatus,
-    /// Of the last session. The uptime within a term must not start again.
+    /// The leadership of the last session. A new session in the same term reuses it, so that the uptime never
+    /// restarts within a term.
     leadership: Option<Leadership>,
     standby: Standby,
     pub(super) clock: ClockWatch,
-    /// As it was last reported.
+    /// This member's ability to back up, as it was last reported.
     pub(super) fitness: Fitness,
     report_due: Instant,
     /// The applied index at the last two samples, older first, and when the next one is due.
@@ -68,7 +69,8 @@ impl Schedule {
         }
     }
 
-    /// Starts what is due. `term` is that in which this member leads, with a state that can be trusted.
+    /// Starts the tasks that are due. `term` is set only while this member is the leader and its state can be
+    /// trusted.
     pub(super) fn advance(
         &mut self,
         term: Option<Term>,

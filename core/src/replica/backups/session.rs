@@ -28,7 +28,7 @@ const FULL_SLACK: Duration = Duration::from_secs(600);
 const REPORTS_WAIT: Duration = Duration::from_secs(2);
 
 enum Stage {
-    /// The target is surveyed then.
+    /// Waiting until this time to survey the target.
     Waiting(Instant),
     Surveying(JobId),
     Confirming(u64, Box<Takeover>),
@@ -47,7 +47,7 @@ struct Uploads {
     stall: StallTimer,
     /// The series is known to have its label.
     is_labelled: bool,
-    /// What the takeover wants noted, until there is a series.
+    /// Notes from the takeover, which wait here until a series exists.
     facts: Vec<Fact>,
 }
 
@@ -66,7 +66,7 @@ pub(super) struct Session {
     upkeep: Upkeep,
     /// The last moment up to which the backup is complete.
     complete: Option<Now>,
-    /// Of the takeover, in a row.
+    /// Consecutive failures of the takeover.
     failures: u32,
     wants_full: bool,
     /// The branches that a copy of this cluster has also written to.
@@ -125,12 +125,12 @@ impl Session {
         self.uploads().is_none()
     }
 
-    /// The entry from which on the WAL is needed.
+    /// The oldest entry that the WAL must retain for this session.
     pub(super) fn needed(&self) -> Option<Index> {
         self.log().map(|log| log.tip.index).or_else(|| self.uploads()?.full.ordered())
     }
 
-    /// Whether a member that stops has nothing to wait for.
+    /// Whether a shutdown has no upload left to wait for.
     pub(super) fn is_finished(&self, applied: Index) -> bool {
         self.uploads().is_some_and(|uploads| match &uploads.log {
             Some(log) => log.has_stored(applied),
@@ -141,7 +141,8 @@ impl Session {
     pub(super) fn advance(&mut self, clock: &ClockWatch, context: &mut Context<'_>) {
         let now = context.now.monotonic;
         match self.stage {
-            // The first leader of a backup learns whether the others would encrypt it.
+            // Before the very first backup, wait for the peers' reports to learn whether they expect
+            // encryption.
             Stage::Waiting(_)
                 if !context.is_stopping
                     && context.record().is_none()
@@ -156,7 +157,7 @@ impl Session {
                 self.stage =
                     Stage::Surveying(context.begin(Step::Survey { cluster, history, creates }));
             }
-            // A member that stops only continues a series, which needs no leadership.
+            // The final upload at shutdown only continues a series, which needs no confirmed leadership.
             Stage::Confirming(number, _)
                 if context.is_stopping || context.barrier.passed(number).is_some() =>
             {
@@ -342,7 +343,8 @@ impl Session {
             self.mixed.push(uploads.label.branch);
             self.stage = Stage::Waiting(Instant(0));
         } else if !self.leadership.extent(context).includes(found.extent) {
-            // A successor has written that, or a copy of this cluster. A takeover tells which.
+            // The target has more than this leader can have uploaded. A new takeover determines whether a
+            // successor or a copy of this cluster wrote it.
             self.stage = Stage::Waiting(Instant(0));
         } else if !found.reaches && found.series == uploads.log.as_ref().map(|log| log.series) {
             self.status.log_failure = Some("pieces are damaged or have disappeared".into());

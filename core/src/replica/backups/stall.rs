@@ -1,4 +1,5 @@
-//! Times the audits of a leader whose uploads fail. On a full target, only retention can end that.
+//! Schedules audits while the leader's uploads fail. Audits apply the retention policy, which is the leader's
+//! only way to free space on a full target.
 
 use super::context::{Context, Moment, check_interval};
 use crate::time::Instant;

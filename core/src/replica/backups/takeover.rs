@@ -12,7 +12,7 @@ use crate::raft::{Entry, Index, Term};
 use crate::replica::ReadId;
 use crate::store::command::stamp_of;
 
-/// What a leader writes.
+/// The result of a takeover: where and how the leader continues the backup.
 pub(super) struct Start {
     pub(super) label: Label,
     pub(super) key: Option<KeyId>,
@@ -20,7 +20,7 @@ pub(super) struct Start {
     pub(super) tip: Option<(Point, Piece)>,
     /// The series of the branch that reaches furthest, even if it cannot be continued.
     pub(super) former: Option<Series>,
-    /// The newest point would need another key than the present one.
+    /// A full backup is due at once, because no series can be continued or the encryption key has changed.
     pub(super) needs_full: bool,
     /// The cluster has backed up to this target, which has no trace of that.
     pub(super) has_vanished: bool,
@@ -31,14 +31,15 @@ pub(super) struct Start {
 /// Compares the ends of series with the member's log, the furthest first.
 pub(super) struct Takeover {
     survey: Survey,
-    /// The candidates before this place have yet to be compared.
+    /// The candidates before this index have yet to be compared.
     left: usize,
     /// The next entry to look for a stamp in, because the one at the candidate's end has none.
     earlier: Option<Index>,
-    /// Those that the log neither confirms nor contradicts, because it no longer has their entries.
+    /// The candidates that the log neither confirms nor contradicts, as when it no longer has their entries.
     undecided: Vec<Candidate>,
     confirmed: Option<Candidate>,
-    /// These are not continued, even if their ends fit.
+    /// Branches that a copy of this cluster has also written to. They are not continued, even if their ends
+    /// match the log.
     mixed: Vec<Branch>,
 }
 
@@ -54,8 +55,10 @@ impl Takeover {
         }
     }
 
-    /// Asks for the next entry to compare. None if the search is over. The member must have led after
-    /// the survey, so that anything beyond `own` is another cluster's.
+    /// Requests the next entry to compare. None if the search is over.
+    ///
+    /// Leadership must have been confirmed after the survey, so that anything beyond `own` is known to be
+    /// another cluster's.
     pub(super) fn read_next(
         &mut self,
         own: Extent,
@@ -113,7 +116,8 @@ impl Takeover {
         let record = context.record().filter(|it| it.branch.history == context.history().id);
         let recorded = record.map(|record| record.branch);
         let labels = || candidates.iter().filter_map(|candidate| candidate.label);
-        // Without the entry, the record decides, or that the history has only one branch.
+        // If the log cannot decide, use the branch in the backup record, or without a record the history's
+        // only branch.
         let presumed = self.undecided.iter().chain(&candidates[..self.left]).find(|candidate| {
             let is_only = recorded.is_none() && labels().count() == 1;
             candidate.label.is_some_and(|label| is_only || recorded == Some(label.branch))

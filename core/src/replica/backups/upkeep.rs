@@ -1,5 +1,5 @@
-//! The leader's care for what it has stored: it audits the listing often, and reads all pieces again
-//! on a schedule.
+//! The leader's maintenance of the stored backup: it audits the target's listing often, and periodically
+//! reads all pieces to verify them.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -18,15 +18,15 @@ use crate::time::{Duration, Instant, Now, WallTime};
 
 /// The least time between the reads of two pieces.
 const READ_PAUSE: Duration = Duration::from_millis(10);
-/// A task is reported when it has failed so often in a row. An unreadable piece is then passed over.
+/// After this many consecutive read failures, the error is reported and the piece is skipped.
 const TRIES: u32 = 3;
 /// How many losses and series a report names.
 const NAMED_MAX: usize = 3;
 
-/// One reading of all kept pieces.
+/// One verification pass over the retained pieces.
 struct Pass {
     begun: Now,
-    /// The next one is the last.
+    /// The pieces still to verify, taken from the end.
     left: Vec<Piece>,
     job: Option<JobId>,
     due: Instant,
@@ -57,7 +57,8 @@ pub(super) struct Upkeep {
     read_failure: Option<String>,
     /// The pieces that have failed their last check, with the reason.
     failed: BTreeMap<Piece, String>,
-    /// A pass has ended whose failures no audit has judged yet. With whether one is doing so.
+    /// The start time of a finished pass whose failures no audit has assessed yet, and whether such an audit
+    /// has begun.
     unjudged: Option<(WallTime, bool)>,
     /// A loss that has left no trace in the target, and until when it is reported.
     vanished: Option<(String, Instant)>,
@@ -68,7 +69,7 @@ impl Upkeep {
         (self.latest, self.audit_due) = (Some(piece), Instant(0));
     }
 
-    /// Reports a loss until retention would have deleted the points that it has cost.
+    /// Reports a loss until retention would have deleted the lost restore points anyway.
     pub(super) fn note_loss(&mut self, what: String, context: &Context<'_>) {
         let time = context.retention().window.max(context.policy.full_interval);
         self.vanished = Some((what, context.now.monotonic + time));
@@ -144,7 +145,7 @@ impl Upkeep {
         self.pass = None;
     }
 
-    /// Takes the result of a task, if it is its own. Returns what an audit has found.
+    /// Takes the result of an audit or a verification, and ignores other tasks. Returns an audit's findings.
     pub(super) fn on_done(
         &mut self,
         id: JobId,
@@ -242,7 +243,7 @@ impl Upkeep {
         }
     }
 
-    /// The part of the leader's progress that it knows.
+    /// The fields of the leader's progress that come from audits and verification.
     pub(super) fn progress(&self, now: Instant, policy: &Policy) -> Progress {
         let vanished = self.vanished.iter().filter(|(_, until)| now < *until).map(|(what, _)| what);
         // An audit also deletes, which takes long after an hour of log pieces.

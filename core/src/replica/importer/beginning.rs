@@ -37,7 +37,8 @@ impl Replica {
             && self.state().is_unused()
     }
 
-    /// Precedes a Raft message to this peer. Followers hear only from the leader, so it repeats what it heard.
+    /// Announces a pending import before a Raft message to this peer. Followers only get Raft messages from
+    /// the leader, so the leader also relays the announcements of others.
     pub(in crate::replica) fn announce_import(&self, to: MemberId, effects: &mut Effects) {
         if self.awaits_import()
             && (self.wants_import() || self.raft.leader() == Some(self.member))
@@ -47,7 +48,8 @@ impl Replica {
         }
     }
 
-    /// A Raft message has come. If none had an announcement for long, the flag was removed again.
+    /// Called when a Raft message arrives. If there has been no announcement for a long time, `--import-from`
+    /// was removed, so the pending import is forgotten.
     pub(in crate::replica) fn forget_withdrawn_import(&mut self) {
         let (now, timeout) = (self.now.monotonic, self.options.raft.election_timeout);
         self.peers
@@ -55,7 +57,7 @@ impl Replica {
             .take_if(|at| now.since(*at) > timeout * ANNOUNCEMENT_TIMEOUTS);
     }
 
-    /// What an import waits for that has not begun, if this member knows.
+    /// Why a pending import has not begun yet. None if no import is pending.
     #[must_use]
     pub fn import_waits_for(&self) -> Option<String> {
         if !self.is_importing() || self.state().live_import().is_some() {
@@ -82,7 +84,7 @@ impl Replica {
         })
     }
 
-    /// A leader without `--import-from` does not begin by itself.
+    /// On a follower: proposes to begin the import, because a leader without `--import-from` would not.
     pub(super) fn ask_leader_to_begin(&mut self, effects: &mut Effects) {
         let (now, state) = (self.now.monotonic, self.machine.state());
         let follows = self.raft.leader().is_some_and(|leader| leader != self.member);
@@ -97,7 +99,8 @@ impl Replica {
         }
     }
 
-    /// Random, because the seed is. The source's clients can see it, so it must not reveal the seed.
+    /// Derives a random import ID by hashing the seed. The source's clients can see the ID, so it must not
+    /// reveal the seed.
     pub(super) fn new_import_id(&self) -> u64 {
         let hash =
             Sha1::new().chain_update(b"import").chain_update(self.options.seed.to_le_bytes());

@@ -1,9 +1,9 @@
 //! Imported leases after the switch, when clients can still renew them at the source.
 //!
-//! A fenced etcd confirms keep-alives. So when the time of an imported lease is up here, the leader
-//! holds it until the source says that it has expired there too. A new leader knows nothing of the
-//! source, and holds them all. When the watch ends, or the grace time of a silent source has passed,
-//! they are held for one more TTL: the source may just have confirmed a renewal.
+//! A fenced etcd still confirms keep-alives. So when an imported lease expires here, the leader *holds* it:
+//! it does not revoke it until the source reports it expired too. A new leader knows nothing about the
+//! source, and holds all of them. When the source is no longer watched, or has been unreachable for the grace
+//! period, they are held for one more TTL, because the source may just have confirmed a renewal.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -15,10 +15,11 @@ use crate::store::live_import::Contact;
 use crate::store::v3::LeaseId;
 use crate::time::{Duration, Instant};
 
-/// After this time without an answer, the source counts as silent.
+/// After this long without a response, the source counts as unreachable.
 const SILENCE: Duration = Duration::from_secs(5);
 const GRACE: Duration = Duration::from_secs(IMPORT_GRACE_SECONDS);
-/// How long it counts that a lease has expired at the source. An election there revives it.
+/// How long the source's report of an expired lease stays valid. An election at the source can revive the
+/// lease.
 const CONFIRMATION: Duration = Duration::from_secs(2);
 /// How many leases are looked at in each check besides the held ones.
 const SCAN: usize = IMPORT_LEASES_PER_CHECK / 4;
@@ -31,16 +32,18 @@ pub(super) struct SourceLeases {
     heard_at: Option<Instant>,
     /// The last moment at which the source is assumed to have renewed leases.
     shared_at: Option<Instant>,
-    /// Their time is up here, and the source has to be asked.
+    /// The leases that have expired here, and must be checked at the source.
     held: BTreeSet<LeaseId>,
-    /// When the source said that they have expired.
+    /// When the source reported each of these leases as expired.
     expired: BTreeMap<LeaseId, Instant>,
-    /// All imported leases are read in turn, to see which are still renewed. This one was the last.
+    /// The last lease of the round-robin scan that finds out which imported leases are still renewed at the
+    /// source.
     scanned: Option<LeaseId>,
 }
 
 impl SourceLeases {
-    /// Notes the time. Returns what the replicated state should say about the source, if it is watched.
+    /// Advances the time. Returns the source's reachability as the replicated state should record it, or None
+    /// if the source is not watched.
     pub(super) fn pass(&mut self, now: Instant, state: &State) -> Option<Contact> {
         if state.shares_leases_with_source() {
             self.shared_at = Some(now);
@@ -55,13 +58,13 @@ impl SourceLeases {
         })
     }
 
-    /// When [`Self::pass`] has another result.
+    /// When the result of [`Self::pass`] changes next, unless the source responds.
     pub(super) fn next_change(&self, now: Instant) -> Option<Instant> {
         let heard_at = self.heard_at.or(self.since)?;
         [heard_at + SILENCE, heard_at + GRACE].into_iter().find(|at| *at > now)
     }
 
-    /// Whether a lease whose time is up must not be revoked yet.
+    /// Whether a lease that has expired here must not be revoked yet.
     pub(super) fn holds(&mut self, id: LeaseId, now: Instant, state: &State) -> bool {
         let has_expired = self.expired.get(&id).is_some_and(|at| now < *at + CONFIRMATION);
         if has_expired || !self.is_shared(id, now, state) || Bug::UnsharedLease.is_planted() {

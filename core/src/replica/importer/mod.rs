@@ -25,7 +25,8 @@ use crate::store::live_import::{
 use crate::store::v3::{Answer, Hashed, LeaseId};
 use crate::time::{Duration, Instant};
 
-/// Names the leader's own request for the hash. Drivers count theirs up from zero.
+/// The ID of the leader's own hash request. It cannot collide, because drivers number their requests from
+/// zero.
 pub(super) const HASH_REQUEST: RequestId = RequestId(u64::MAX);
 /// How long the leader waits when it cannot propose.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -86,9 +87,9 @@ pub struct ImportInspection {
 /// What the driver wants next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ImportNext {
-    /// To have this step applied.
+    /// Apply this step.
     Step(Step),
-    /// To have it recorded why the import does not advance; empty if it does again.
+    /// Record why the import does not advance. An empty string clears the problem.
     Problem(String),
     /// A report with the hash.
     Hash,
@@ -98,11 +99,12 @@ pub enum ImportNext {
     Inspect,
     /// The same, and a checkpoint that includes this entry.
     Checkpoint(Index),
-    /// To have the reads answered that wait for this number: see [`SourceWatch::reads_wanted`].
+    /// Serve the reads that wait for this number: see [`SourceWatch::reads_wanted`].
     ServeReads(u64),
-    /// To have the result of a check of the source recorded.
+    /// Record the result of a check of the source.
     Observed(Box<Observation>),
-    /// The source has answered. With the whole seconds that leases have left there; negative if expired.
+    /// The source has responded. Holds each lease's remaining TTL there in whole seconds, negative if it has
+    /// expired.
     Answered(Vec<(LeaseId, i64)>),
 }
 
@@ -116,7 +118,7 @@ pub(super) struct Importer {
     leases: SourceLeases,
     /// The last entry that records whether the source answers.
     contact_entry: Index,
-    /// When that has to be looked at again.
+    /// When to reevaluate whether the source is reachable.
     contact_due: Option<Instant>,
     /// When this member may next ask the leader to begin the import.
     begin_due: Instant,
@@ -127,7 +129,7 @@ enum Stage {
     #[default]
     Ready,
     Pausing(Instant),
-    /// With the number of steps that the driver was told.
+    /// Waiting for the driver. Holds the step count of the report that it was given.
     Reported(JobId, u64),
     Inspecting(Option<File>),
     Hashing,
@@ -236,13 +238,14 @@ impl Replica {
         }
     }
 
-    /// Whether a lease whose time is up must live on, because it may have been renewed at the source.
+    /// Whether an expired lease must not be revoked yet, because it may have been renewed at the source.
     pub(super) fn holds_imported_lease(&mut self, id: LeaseId) -> bool {
         let (now, state) = (self.now.monotonic, self.machine.state());
         self.importer.as_mut().is_some_and(|importer| importer.leases.holds(id, now, state))
     }
 
-    /// Whether a lease can be renewed unnoticed. A checkpoint of its time would let the next leader end it early.
+    /// Whether a lease may be renewed at the source without this cluster noticing. A lease checkpoint would
+    /// then let the next leader expire it early.
     pub(super) fn shares_imported_lease(&self, id: LeaseId) -> bool {
         let (now, state) = (self.now.monotonic, self.machine.state());
         match &self.importer {
@@ -251,7 +254,7 @@ impl Replica {
         }
     }
 
-    /// Reports to the driver if it is its turn. `term` is that in which this member leads.
+    /// Sends the driver its next report if one is due. `term` is set only while this member is the leader.
     pub(super) fn advance_import(&mut self, term: Option<Term>, effects: &mut Effects) {
         let state = self.machine.state();
         if self.wants_import() && !state.is_unused() {
@@ -344,7 +347,8 @@ impl Replica {
         }
     }
 
-    /// Records whether the source answers. The driver may be waiting for it, and cannot say so.
+    /// Records whether the source is reachable. The driver cannot report that, because it may be blocked on
+    /// the source.
     fn record_contact(&mut self, effects: &mut Effects) {
         let (Some(importer), state) = (&mut self.importer, self.machine.state()) else { return };
         let now = self.now.monotonic;

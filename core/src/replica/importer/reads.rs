@@ -39,7 +39,7 @@ impl SourceReads {
 }
 
 impl Replica {
-    /// Takes a read whose round is over. Returns it if it need not wait for the source.
+    /// Takes a read whose read-index round is complete. Returns it if it need not wait for the source.
     pub(in crate::replica) fn await_source(&mut self, pending: Pending) -> Option<Pending> {
         let state = self.machine.state();
         match (&pending.purpose, state.source_watch()) {
