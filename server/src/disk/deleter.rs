@@ -20,7 +20,8 @@ use crate::threads;
 
 /// Smaller files are deleted at once.
 const LARGE_BYTES: u64 = 4 << 20;
-/// There is one pause for each piece of a deleted file. That is still faster than the bulk lane writes.
+/// The thread pauses once per this many bytes of a deleted file. That is still faster than the bulk lane
+/// writes.
 const PIECE_BYTES: u64 = 1 << 20;
 const PAUSE: Duration = Duration::from_millis(2);
 
@@ -79,7 +80,7 @@ impl Deleter {
         Ok(deleter)
     }
 
-    /// The name is free on return. The space may be freed later.
+    /// Removes a file. Its name is free on return, but its space may be freed later.
     pub(super) fn remove(&self, path: &Path) -> io::Result<()> {
         let renamed = path.with_added_extension("removed.tmp");
         let bytes = fs::metadata(path)?.len();

@@ -1,4 +1,4 @@
-//! Files of the data directory, kept open, and what can be done to them.
+//! File operations in the data directory, with a cache of open handles.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, OpenOptions};
@@ -20,11 +20,11 @@ use crate::os;
 
 /// Zeros are written in pieces of this size.
 pub(super) const ZEROS: &[u8] = &[0; 256 << 10];
-/// With so much free, nothing has to wait for the space of files that are being deleted.
+/// With this much free space, a space check need not wait for background deletions.
 const AMPLE_BYTES: u64 = 1 << 30;
 
-/// What the core is told of an error. Only a write that was refused outright for want of space is
-/// harmless; the same error from a sync is not.
+/// Classifies an I/O error for the core. Only a write that was refused for lack of space is harmless. After
+/// the same error from an fsync, the file's content is unknown.
 pub(crate) fn failure_of(error: &io::Error) -> DiskFailure {
     match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => DiskFailure::Full,
@@ -35,17 +35,17 @@ pub(crate) fn failure_of(error: &io::Error) -> DiskFailure {
 /// Reads a part of a published file.
 ///
 /// # Errors
-/// The operating system's.
+/// If the file cannot be opened or read.
 pub fn read(root: &Path, wanted: DiskRead) -> io::Result<Bytes> {
     read_at(&Paths::new(root, None), wanted)
 }
 
-/// The same wherever the member's files are.
+/// Like `read`, but with explicit paths, as for `--wal-dir`.
 pub(crate) fn read_at(paths: &Paths, wanted: DiskRead) -> io::Result<Bytes> {
     read_into(paths, wanted, Vec::new())
 }
 
-/// The same into an empty buffer, which is not zeroed first.
+/// Like `read_at`, but into the given empty buffer, which is not zeroed first.
 pub(super) fn read_into(paths: &Paths, wanted: DiskRead, mut bytes: Vec<u8>) -> io::Result<Bytes> {
     let file = fs::File::open(paths.of(wanted.file))?;
     let left = file.metadata()?.len().saturating_sub(wanted.offset);
@@ -93,22 +93,22 @@ pub(super) struct Files {
     pub(super) lock: LockCheck,
 }
 
-/// Whether writes are waited for until they are on stable storage.
+/// Whether writes are synced before they are reported as durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Syncing {
-    /// They are.
+    /// Every write is synced first.
     Always,
-    /// `--unsafe-no-fsync`: what is claimed about the disk is not true.
+    /// `--unsafe-no-fsync`: writes are reported as durable without an fsync.
     Never,
 }
 
 impl Files {
-    /// The same, but it waits for the disk only if that is wanted.
+    /// Sets whether writes are synced.
     pub(super) fn syncing(self, syncs: Syncing) -> Self {
         Self { syncs, ..self }
     }
 
-    /// The same, but large files are deleted in the background.
+    /// Makes `deleter` delete large files in the background.
     pub(super) fn with_deleter(self, deleter: Deleter) -> Self {
         Self { deleter: Some(deleter), ..self }
     }
@@ -135,7 +135,7 @@ impl Files {
         self.published(file).with_added_extension("tmp")
     }
 
-    /// The file under its name, or else its temporary one.
+    /// Returns a handle to the published file, or to its temporary file if it is not published yet.
     fn handle(&mut self, file: File) -> io::Result<&fs::File> {
         if !self.open.contains_key(&file) {
             let published = OpenOptions::new().write(true).open(self.published(file));
@@ -219,8 +219,9 @@ impl Files {
     pub(super) fn publish(&mut self, file: File) -> io::Result<()> {
         let handle = self.sync_with(file, os::sync_all)?;
         if matches!(file, File::Checkpoint(_) | File::Outvoted(_)) {
-            // It is read back: from the disk then, not from memory. It is only advice. The log is
-            // about to write to a segment, and its pages would have to be read for that.
+            // Evict the file from the page cache (best effort), so that its verification reads the disk. A
+            // segment stays cached, because the WAL is about to write to it and would have to read its pages
+            // again.
             let _ignored = os::drop_cached(handle, 0, None);
         }
         self.dirty.remove(&file);
@@ -236,14 +237,14 @@ impl Files {
         }
         named?;
         if matches!(file, File::Segment(_)) {
-            // The segment keeps etcd out from now on. A guard that stays does no harm.
+            // From now on the segment keeps etcd from starting here. A leftover guard file is harmless.
             let _absent = fs::remove_file(self.paths.wal.join(ETCD_GUARD));
         }
         Ok(())
     }
 
-    /// Fails if less than this is free where the log or the checkpoints are: each may have a file
-    /// system of its own.
+    /// Fails unless `bytes` are free in both the WAL directory and the checkpoint directory, which may be on
+    /// different file systems.
     pub(super) fn require(&self, bytes: u64) -> io::Result<()> {
         for file in [File::Segment(0), File::Checkpoint(0)] {
             let fits =
@@ -273,11 +274,13 @@ impl Files {
             }
         }
         if matches!(file, File::Outvoted(_)) {
-            // It stays while a large file in it is deleted in the background. An empty one does no harm.
+            // This fails while a large file in the directory awaits deletion. A leftover empty directory is
+            // harmless.
             let _kept = fs::remove_dir(self.directory(file));
         }
         match self.sync_directory(file) {
-            // The directory of an outvoted state has just gone, or has not fitted on the disk.
+            // The directory of an outvoted state was just removed, or was never created because the disk was
+            // full.
             Err(error)
                 if error.kind() == ErrorKind::NotFound && matches!(file, File::Outvoted(_)) =>
             {

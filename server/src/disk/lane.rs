@@ -1,4 +1,4 @@
-//! The two loops that perform operations.
+//! The thread loops of the log lane and the bulk lane.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -40,7 +40,7 @@ fn make_durable(files: &mut Files, batches: &[Work], tally: &Tally) -> Result<()
     let operations = batches.iter().flat_map(|work| &work.operations);
     perform_joined(files, operations).map_err(|error| failure_of(&error))?;
     let written = begun.elapsed();
-    // After a failed sync nothing is known, whatever the reason.
+    // After a failed fsync the file's content is unknown, so even `ENOSPC` counts as an I/O error.
     files.sync().map_err(|_| DiskFailure::Io)?;
     let mut done = tally.lock();
     done.log_bytes += batches.iter().map(Work::bytes).sum::<usize>() as u64;
@@ -153,8 +153,8 @@ struct BulkQueue<'a> {
 }
 
 impl BulkQueue<'_> {
-    /// Waits for the next batch. If that is one write, those that wait behind it for the same file come
-    /// along: the parts of a snapshot share a sync, and its outcome.
+    /// Waits for the next batch. If it is a single write, the writes to the same file that are queued right
+    /// after it are added, so that the parts of a snapshot share one fsync and its outcome.
     fn gather(&mut self) -> Option<(Vec<Ticket>, Vec<DiskOp>)> {
         let written = |work: &Work| match work.operations[..] {
             [DiskOp::Write { file, .. }] => Some(file),
@@ -174,7 +174,7 @@ impl BulkQueue<'_> {
     }
 }
 
-/// Follows how much the WAL writes with each sync.
+/// Tracks how many bytes the WAL writes per fsync.
 #[derive(Default)]
 struct BatchSizes {
     /// The WAL's totals at the last call.
@@ -184,7 +184,8 @@ struct BatchSizes {
 }
 
 impl BatchSizes {
-    /// Takes the present totals. Without a sync since the last call, the result stays.
+    /// Given the WAL's current totals, returns whether the mean fsync since the last call was large. Without
+    /// a new fsync, returns the previous result.
     fn are_large(&mut self, bytes: u64, syncs: u64) -> bool {
         if let Some(mean) = (bytes - self.bytes).checked_div(syncs - self.syncs) {
             *self = Self { bytes, syncs, are_large: mean >= LARGE_SYNC_BYTES };
@@ -197,11 +198,11 @@ struct BulkLane {
     batches: BatchSizes,
     files: Files,
     tally: Tally,
-    /// Files that a full disk did not let be created. What was queued for them meanwhile fails
-    /// for the same reason, and not because they are not there.
+    /// Files that could not be created on a full disk. Writes already queued for them must also fail with
+    /// `Full`, because "file not found" would be a fatal I/O error.
     wanting: BTreeSet<File>,
     unsynced: u64,
-    /// The time that what was written so far may take up to.
+    /// The earliest time at which the rate limit allows the writes so far to finish.
     paced: Instant,
 }
 
@@ -269,7 +270,7 @@ impl BulkLane {
         if self.unsynced < BULK_SYNC_BYTES { Ok(()) } else { self.sync() }
     }
 
-    /// Syncs, and rests until the bytes written have taken the time that they may take.
+    /// Syncs, and then sleeps as long as the rate limit requires.
     fn sync(&mut self) -> Result<(), DiskFailure> {
         let begun = Instant::now();
         self.files.sync().map_err(|_| DiskFailure::Io)?;
@@ -279,7 +280,7 @@ impl BulkLane {
         Ok(())
     }
 
-    /// Adds the time that these bytes may take.
+    /// Charges these bytes to the rate limit.
     fn pace(&mut self, bytes: u64) {
         let now = Instant::now();
         self.paced = self.paced.max(now - IDLE_CREDIT_MAX.min(now - self.paced.min(now)));
@@ -288,7 +289,7 @@ impl BulkLane {
     }
 }
 
-/// How much of an idle time may be made up for: a short batch after a rest goes at full speed.
+/// The burst allowance of the rate limit: after an idle period, a short batch is written at full speed.
 const IDLE_CREDIT_MAX: Duration = Duration::from_millis(20);
 
 #[cfg(test)]

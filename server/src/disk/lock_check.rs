@@ -13,7 +13,7 @@ use rustix::io::Errno;
 
 use crate::os;
 
-/// How long a check counts. An NFS lease lasts for ten seconds or more.
+/// How long a successful check stays valid. An NFS lease lasts for ten seconds or more.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// See the module.

@@ -1,14 +1,13 @@
-//! The disk's two lanes as threads, and a third one that reads.
+//! The disk threads: one for each of the two write lanes, and one for reads.
 //!
-//! The core hands each lane batches of operations under growing tickets. The *log* lane writes
-//! and syncs; while it syncs, the next batches gather and share the next sync. The *bulk* lane is
-//! paced, so that a checkpoint never starves the log of the disk. Reads have a thread of their own
-//! and never wait behind a sync.
+//! The core submits batches of operations to each lane, with increasing tickets. The *log* lane writes and
+//! syncs the WAL. Batches that arrive during an fsync share the next one (group commit). The *bulk* lane is
+//! rate-limited, so that a checkpoint never starves the WAL. Reads have their own thread and never queue
+//! behind an fsync.
 //!
-//! The invariant: a ticket is answered as durable only after a successful sync of every file that
-//! it and the tickets before it wrote. A lane whose write or sync failed performs nothing more
-//! (but for the bulk lane on a full disk): what a failed sync left behind is unknown, and a second
-//! sync would not tell.
+//! The invariant: a ticket is reported as durable only after a successful fsync of every file that it and
+//! earlier tickets wrote. A lane stops after a failed write or fsync, except for the bulk lane on a full
+//! disk. A file's content is unknown after a failed fsync, and a second fsync would not reveal the loss.
 
 mod deleter;
 mod files;
@@ -40,17 +39,17 @@ pub(crate) use paths::ETCD_GUARD;
 pub use paths::Paths;
 use tray::Tray;
 
-/// A longer read gets its buffer when the length of the file is known.
+/// The largest buffer that is allocated in advance. A longer read grows it once the file's length is known.
 const READ_BUFFER_BYTES_MAX: u64 = 4 << 20;
 
-/// What came of work on the disk.
+/// The result of a disk operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Completion {
     /// Everything up to this ticket of this lane is on stable storage.
     Durable(Lane, Ticket),
     /// This ticket's operations failed.
     Failed(Lane, Ticket, DiskFailure),
-    /// A read came back.
+    /// A read has completed.
     Read(ReadId, Result<Bytes, DiskFailure>),
 }
 
@@ -61,7 +60,7 @@ struct Work {
 }
 
 impl Work {
-    /// How many it writes.
+    /// The number of bytes that the batch writes.
     fn bytes(&self) -> usize {
         let lengths = self.operations.iter().map(|operation| match operation {
             DiskOp::Write { bytes, .. } => bytes.len(),
@@ -71,7 +70,7 @@ impl Work {
     }
 }
 
-/// Where completions go: a channel, and a call that makes its owner look into it.
+/// The channel for completions, and a callback that wakes its receiver.
 #[derive(Clone)]
 struct Completions {
     channel: Sender<Completion>,
@@ -80,14 +79,14 @@ struct Completions {
 
 impl Completions {
     fn give(&self, completion: Completion) {
-        // Nobody listens any more only when the member is going.
+        // The receiver is gone only during shutdown.
         if self.channel.send(completion).is_ok() {
             (self.wake)();
         }
     }
 }
 
-/// The threads. Dropping it finishes what was submitted.
+/// The handle to the disk threads. Dropping it waits for the submitted work to finish.
 pub struct Disk {
     log: Arc<Tray>,
     bulk: Option<Sender<Work>>,
@@ -99,7 +98,7 @@ pub struct Disk {
     damaged: Vec<PathBuf>,
 }
 
-/// What the disk has done so far.
+/// Cumulative disk metrics.
 #[derive(Clone)]
 pub struct Done {
     /// Bytes that were written to the log.
@@ -108,11 +107,11 @@ pub struct Done {
     pub log_writes: Histogram,
     /// How long writing and syncing one took.
     pub log_syncs: Histogram,
-    /// How long writing and syncing a piece of the bulk lane took.
+    /// How long each sync of the bulk lane took.
     pub bulk_syncs: Histogram,
 }
 
-/// Where the lanes count what they have done.
+/// The metrics that both lanes update.
 #[derive(Clone)]
 struct Tally(Arc<Mutex<Done>>);
 
@@ -128,8 +127,8 @@ impl Tally {
 }
 
 impl Disk {
-    /// Starts the threads on an opened data directory. `wake` is called, from any of them, after
-    /// an answer was given.
+    /// Starts the threads on an opened data directory. Any of them calls `wake` after it has queued a
+    /// completion.
     ///
     /// # Errors
     /// When the directory cannot be opened or a thread cannot be started.
@@ -141,7 +140,7 @@ impl Disk {
         Self::start_at(&Paths::new(root, None), syncing, wake)
     }
 
-    /// The same wherever the member's files are.
+    /// Like `start`, but with explicit paths, as for `--wal-dir`.
     ///
     /// # Errors
     /// See [`Self::start`].
@@ -153,7 +152,7 @@ impl Disk {
         Self::start_locked(paths, LockCheck::default(), syncing, wake)
     }
 
-    /// The same, but the lanes fail once the lock on the data directory is lost.
+    /// Like `start_at`, but the lanes fail once the lock on the data directory is lost.
     pub(crate) fn start_locked(
         paths: &Paths,
         lock: LockCheck,
@@ -194,7 +193,7 @@ impl Disk {
     /// Hands a batch of operations to a lane. Tickets of a lane only grow.
     pub fn submit(&self, lane: Lane, ticket: Ticket, operations: Vec<DiskOp>) {
         let work = Work { ticket, operations };
-        // A lane that has failed is gone; its failure was answered, and the member is going.
+        // A failed lane ignores the batch. It has already reported its failure, which stops the member.
         match lane {
             Lane::Log => self.log.submit(work),
             Lane::Bulk => drop(self.bulk.as_ref().map(|queue| queue.send(work))),
@@ -204,21 +203,23 @@ impl Disk {
     /// Asks for a part of a published file.
     pub fn read(&self, id: ReadId, read: DiskRead) {
         if let Some(reads) = &self.reads {
-            // The allocator keeps free pages by thread. A snapshot must reuse those of the old state.
+            // Allocate on the calling thread: the allocator keeps free pages per thread, and a loaded
+            // snapshot must reuse those of the old state.
             let buffer = Vec::with_capacity(read.length.min(READ_BUFFER_BYTES_MAX) as usize);
             let _gone = reads.send((id, read, buffer));
         }
     }
 
-    /// What was done so far, and how long it took.
+    /// A copy of the current disk metrics.
     #[must_use]
     pub fn done(&self) -> Done {
         self.tally.lock().clone()
     }
 
-    /// What has come back since the last call; of each lane in the order in which it did. Never waits.
+    /// The completions since the last call, in order within each lane. Never blocks.
     pub fn completions(&self) -> impl Iterator<Item = Completion> + use<> {
-        // Taken first: if the log's failure is among them, all that was durable before is in the tray.
+        // Drain the channel first. If it has a failure of the log lane, all earlier durable batches are then
+        // already in the tray, and are reported before the failure.
         let others = Vec::from_iter(self.completions.try_iter());
         let durable = self.log.collect().map(|ticket| Completion::Durable(Lane::Log, ticket));
         durable.into_iter().chain(others)

@@ -18,7 +18,7 @@ pub struct Paths {
 }
 
 impl Paths {
-    /// Of a data directory, with the value of `--wal-dir` if there is one.
+    /// The paths of a data directory. `wal_dir` is the value of `--wal-dir`, if set.
     #[must_use]
     pub fn new(root: &Path, wal_dir: Option<&Path>) -> Self {
         let default = Self::flat(&root.join("member"));

@@ -36,7 +36,8 @@ impl SlowSyncs {
         synced
     }
 
-    /// If a line is due: the number of slow fsyncs since the last one.
+    /// Counts an fsync if it was slow. If a warning is due, returns the number of slow fsyncs since the last
+    /// warning.
     fn count(&mut self, now: Instant, took: Duration) -> Option<u64> {
         if took <= EXPECTED {
             return None;

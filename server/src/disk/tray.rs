@@ -1,10 +1,10 @@
-//! Where the loop and the log's lane hand each other work: one lock for both ways.
+//! The queue between the event loop and the WAL thread, with one lock for both directions.
 //!
-//! Every write crosses here twice, from core to core, and pays for each line of cache that both
-//! touch; two channels have twice as many. Work that is done goes back whole, so that its memory is
-//! freed by the thread that needs as much for the next write.
+//! Every write crosses between CPU cores twice here, and pays for each cache line that both threads touch.
+//! Two channels would have twice as many. Finished batches are handed back, so that their memory is freed by
+//! the thread that allocates the next write.
 //!
-//! The invariant: work comes back in the order in which it was submitted.
+//! The invariant: batches come back in the order in which they were submitted.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -14,7 +14,7 @@ use quorra_core::disk::Ticket;
 
 use super::Work;
 
-/// Batches share one sync until they have so many bytes.
+/// Batches share one fsync until their total reaches this size.
 const GATHERED_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Default)]
@@ -28,12 +28,13 @@ pub(super) struct Tray {
 struct Content {
     waiting: VecDeque<Work>,
     durable: Vec<Work>,
-    /// The lane sleeps. Waking it is a system call even if it does not.
+    /// The WAL thread is waiting. This is tracked because a notification costs a system call even without a
+    /// waiter.
     is_idle: bool,
     is_closed: bool,
 }
 
-/// The loop's side.
+/// The event loop's side.
 impl Tray {
     pub(super) fn submit(&self, work: Work) {
         let mut content = self.content();
@@ -46,7 +47,7 @@ impl Tray {
         self.content().durable.drain(..).next_back().map(|work| work.ticket)
     }
 
-    /// Has the lane end once it has done what was submitted.
+    /// Makes the WAL thread exit after it has finished the submitted work.
     pub(super) fn close(&self) {
         let mut content = self.content();
         content.is_closed = true;
@@ -65,10 +66,10 @@ impl Tray {
     }
 }
 
-/// The lane's side.
+/// The WAL thread's side.
 impl Tray {
-    /// Waits for work, and moves what is to share a sync into `gathered`. Gives its last ticket; none
-    /// if no more will come.
+    /// Waits for work, and moves the batches that will share an fsync into `gathered`. Returns their last
+    /// ticket, or None once the tray is closed and empty.
     pub(super) fn gather(&self, gathered: &mut Vec<Work>) -> Option<Ticket> {
         assert!(gathered.is_empty(), "what was gathered before was given back");
         let woken = self.changed.wait_while(self.content(), |content| {
@@ -86,7 +87,7 @@ impl Tray {
         gathered.last().map(|work| work.ticket)
     }
 
-    /// What was gathered is on stable storage.
+    /// Hands the gathered batches back once they are durable.
     pub(super) fn give_back(&self, gathered: &mut Vec<Work>) {
         self.content().durable.append(gathered);
     }
