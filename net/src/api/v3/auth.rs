@@ -1,4 +1,4 @@
-//! The calls of `Auth`: users, roles and the switch that makes them count, and logging in.
+//! The RPCs of the `Auth` service: users, roles, enabling and disabling authentication, and logging in.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -95,7 +95,8 @@ pub(super) fn delete_user(
     apply(change, None, |header| proto::AuthUserDeleteResponse { header })
 }
 
-/// Who sends no password sends its hash; one that is missing, too, fits no password (etcd).
+/// If `password` is empty, the client's `hashed_password` is stored. As in etcd, if that is empty too, no
+/// password matches afterwards.
 pub(super) fn change_password(
     request: Unread<'_, proto::AuthUserChangePasswordRequest>,
     _: Context<'_>,
@@ -202,7 +203,7 @@ fn query(query: Query) -> Question {
     Question::Read(Read::V3AuthQuery(query))
 }
 
-/// Has a change made, with the hash of this password, and answers with nothing but a header.
+/// Submits a change, with the password to hash for it, and responds with only a header.
 fn apply<R: Declared + 'static>(
     change: Change,
     password: Option<Password>,
@@ -214,7 +215,8 @@ fn apply<R: Declared + 'static>(
     })
 }
 
-/// bcrypt would pass over what is behind its length: who has set a long password could log in with its beginning.
+/// Refuses a password longer than 72 bytes. bcrypt would ignore the rest, so a prefix of the password would
+/// be enough to log in.
 fn new_password(text: String) -> Result<Password, Status> {
     const BCRYPT_BYTES_MAX: usize = 72;
     if text.len() > BCRYPT_BYTES_MAX {
@@ -223,7 +225,7 @@ fn new_password(text: String) -> Result<Password, Status> {
     Ok(Password(text.into()))
 }
 
-/// Permissions as they were granted; the role `root` has all keys from the empty one on.
+/// Converts permissions to protobuf. `None` is the role `root`, reported as read-write access to all keys.
 fn told(permissions: Option<&[auth::Permission]>) -> Vec<proto::Permission> {
     const EVERYTHING: &[u8] = &[0];
     let Some(permissions) = permissions else {

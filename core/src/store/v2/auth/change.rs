@@ -1,8 +1,10 @@
-//! Changes of users and roles. Each is one command: what it depends on is looked up when it is
-//! applied, so that two administrators cannot undo each other unseen.
+//! Changes to v2 users and roles.
 //!
-//! The order of the checks, the cases that count as no change, and the indices that are taken are
-//! those of etcd's `v2auth`.
+//! Each change is one command that reads the current state when it is applied, so concurrent administrators
+//! cannot silently overwrite each other's changes.
+//!
+//! The order of the checks, the cases that count as no change, and the number of v2 indices consumed all
+//! match etcd's `v2auth`.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -11,17 +13,17 @@ use alloc::vec::Vec;
 use super::{Access, Auth, GUEST, PasswordHash, Permissions, ROOT, User, record};
 use crate::limits;
 
-/// The directories `/2`, `/2/users` and `/2/roles`, and `/2/enabled`: an index each.
+/// The v2 indices that etcd consumes to create `/2`, `/2/users`, `/2/roles` and `/2/enabled`: one each.
 const PREPARATION_TOUCHES: usize = 4;
 
-/// What can be asked for.
+/// A change to v2 users or roles, or to whether authentication is enabled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// Creates a user who has roles from the start.
     CreateUser {
         /// The name.
         name: String,
-        /// Of the password; none if it is empty.
+        /// The password hash; `None` if the password is empty.
         hash: Option<PasswordHash>,
         /// The roles, at least one.
         roles: Vec<String>,
@@ -30,56 +32,56 @@ pub enum Change {
     PutUser {
         /// The name.
         name: String,
-        /// Of the password; none if it is empty.
+        /// The password hash; `None` if the password is empty.
         hash: Option<PasswordHash>,
-        /// An empty list of roles was given, and not none.
+        /// Whether the request had an empty role list, as opposed to no list.
         has_list: bool,
     },
-    /// Gives and takes roles, and sets a password if there is one.
+    /// Grants and revokes a user's roles, and sets the password if one is given.
     UpdateUser {
         /// The name.
         name: String,
-        /// Of the password; none keeps the old one.
+        /// The new password hash; `None` keeps the old one.
         hash: Option<PasswordHash>,
         /// Roles to add.
         grant: Vec<String>,
-        /// Roles to take away, after that.
+        /// Roles to remove, after `grant` is applied.
         revoke: Vec<String>,
     },
     /// Removes a user.
     DeleteUser(String),
     /// Creates a role.
     CreateRole(String, Permissions),
-    /// Adds to and takes from what a role permits.
+    /// Grants and revokes a role's permissions.
     UpdateRole {
         /// The name.
         name: String,
-        /// To add.
+        /// Permissions to add.
         grant: Option<Permissions>,
-        /// To take away, after that.
+        /// Permissions to remove, after `grant` is applied.
         revoke: Option<Permissions>,
     },
-    /// Removes a role. Users keep its name.
+    /// Removes a role. Its name stays in the role lists of users.
     DeleteRole(String),
-    /// Makes the rules count.
+    /// Enables authentication.
     Enable,
-    /// Makes them count no more.
+    /// Disables authentication.
     Disable,
 }
 
-/// What came of a change.
+/// The result of a successful change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Changed {
     /// The user as it is now.
     User {
         /// Its roles.
         roles: Option<Vec<String>>,
-        /// It did not exist before; not told of a user who was created with roles (etcd).
+        /// Whether the user is new. As in etcd, this is false for a user that was created with roles.
         created: bool,
     },
     /// The role as it is now.
     Role(Permissions),
-    /// It is done.
+    /// The change has no result to return.
     Done,
 }
 
@@ -88,42 +90,42 @@ pub enum Changed {
 pub enum ChangeError {
     /// The caller does not have the role `root`.
     NotPermitted,
-    /// There is such a user.
+    /// The user already exists.
     UserExists,
     /// There is no such user.
     NoSuchUser,
     /// A user needs a password.
     EmptyPassword,
-    /// It would leave the user as it is.
+    /// The update would not change the user.
     UserUnchanged,
-    /// The user has this role.
+    /// The user already has this role.
     DuplicateRole(String),
     /// The user does not have this role.
     UngrantedRole(String),
-    /// Without the user `root` nobody could change anything any more.
+    /// The user `root` cannot be deleted while authentication is enabled.
     RootUserNeeded,
-    /// There is such a role.
+    /// The role already exists.
     RoleExists,
     /// There is no such role.
     NoSuchRole,
-    /// It would leave the role as it is.
+    /// The update would not change the role.
     RoleUnchanged,
     /// The role `root` is built in.
     RootRole,
-    /// The role has this pattern.
+    /// The role already has this pattern.
     DuplicatePermission(Access, String),
-    /// The rules count already.
+    /// Authentication is already enabled.
     AlreadyEnabled,
-    /// The rules do not count.
+    /// Authentication is already disabled.
     AlreadyDisabled,
-    /// Only a cluster with a user `root` can make the rules count.
+    /// Authentication cannot be enabled without a user `root`.
     NoRootUser,
-    /// There would be too much of users and roles.
+    /// Users and roles would exceed their size limit.
     TooLarge,
 }
 
 impl Change {
-    /// The user whose password it can set.
+    /// The user whose password this change can set.
     #[must_use]
     pub fn user(&self) -> Option<&str> {
         match self {
@@ -134,7 +136,7 @@ impl Change {
         }
     }
 
-    /// Puts in what a password was hashed to; a change without a password stays as it is.
+    /// Sets the password hash. Does nothing if this kind of change has no password.
     pub fn set_hash(&mut self, new: PasswordHash) {
         match self {
             Self::CreateUser { hash, .. }
@@ -146,8 +148,8 @@ impl Change {
 }
 
 impl Auth {
-    /// Carries out a change: how many indices it takes, and what came of it. A refusal may take
-    /// some, too.
+    /// Applies a change, and returns the number of v2 indices consumed and the result. A refused change can
+    /// also consume indices.
     pub(in crate::store::v2) fn apply(
         &mut self,
         change: &Change,
@@ -184,7 +186,7 @@ impl Auth {
         }
     }
 
-    /// The first change that gets as far as the records makes their directories.
+    /// Consumes, once, the indices that etcd uses to create its auth directories before the first write.
     fn prepare(&mut self, touches: &mut usize) {
         if !self.prepared {
             self.prepared = true;
@@ -192,7 +194,7 @@ impl Auth {
         }
     }
 
-    /// Whether there is room for a record in the place of another one.
+    /// Checks that replacing a record of `old` bytes with one of `new` bytes stays within the size limit.
     fn fits(&self, old: usize, new: usize) -> Result<(), ChangeError> {
         let fits = self.bytes - old + new <= limits::V2_AUTH_BYTES_MAX;
         if fits { Ok(()) } else { Err(ChangeError::TooLarge) }

@@ -1,4 +1,4 @@
-//! On whose behalf a key is read or written, as far as permission depends on it.
+//! The caller of a v2 request, and the request options that affect its permission check.
 
 use alloc::vec::Vec;
 
@@ -9,34 +9,34 @@ use crate::codec::Write;
 const IS_USER: u8 = 1;
 const HAS_SLASH: u8 = 2;
 const IS_RECURSIVE: u8 = 4;
-/// Always set, so that a claim is never taken for none.
+/// Always set, so that the flags of a claim are never zero.
 const IS_CLAIM: u8 = 8;
 
-/// Beyond all flags: so begin v3's callers.
+/// All combinations of flags are below this value. A first byte at or above it starts a v3 caller.
 const FLAGS_END: u8 = 16;
 
-/// Who asks.
+/// The identity under which a v2 request runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Caller {
-    /// Somebody who did not say.
+    /// An unauthenticated client, which has the role `guest`.
     Guest,
-    /// A user of this name, who has proved it.
+    /// The authenticated user of this name.
     User(Bytes),
 }
 
-/// Who asks, and what of the request a [`Path`](crate::store::v2::Path) does not show.
+/// The inputs of a permission check that the request's [`Path`](crate::store::v2::Path) does not contain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
-    /// Who.
+    /// The identity under which the request runs.
     pub caller: Caller,
-    /// The key was given with a slash behind it; patterns are compared with what was given.
+    /// Whether the key had a trailing slash. Patterns are matched against the key including that slash.
     pub slash: bool,
-    /// `recursive` was asked for: only patterns that end in `*` count then, but not for guests.
+    /// Whether the request is recursive. If so, only patterns that end in `*` match, except for guests.
     pub recursive: bool,
 }
 
 impl Claim {
-    /// A claim as a command carries it.
+    /// Encodes a claim for a command. `None` is encoded as no bytes.
     ///
     /// ```text
     /// offset  0       1
@@ -62,8 +62,8 @@ impl Claim {
         out.into()
     }
 
-    /// The counterpart of [`Self::encode`]. Any bytes are some claim, but for those of v3's callers; a
-    /// name that is none of a user's is permitted nothing.
+    /// The counterpart of [`Self::encode`]. Returns `None` only for empty input or a v3 caller. The name is
+    /// not validated, because an unknown user has no permissions.
     #[must_use]
     pub fn decode(bytes: &Bytes) -> Option<Self> {
         let flags = *bytes.first().filter(|flags| **flags < FLAGS_END)?;

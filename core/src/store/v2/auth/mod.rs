@@ -1,23 +1,23 @@
-//! Who may do what with the keys: users, roles, and the switch that makes them count.
+//! The v2 auth state: users, roles, and whether authentication is enabled.
 //!
-//! A user has a password's hash and the names of roles; a role has patterns of keys that may be
-//! read and written. etcd keeps them as JSON in a hidden tree of the v2 store (`/2`). Here they
-//! are a struct beside the tree that takes the same indices: each [`Change`] says how many.
+//! A user has a password hash and role names. A role has patterns of keys that may be read and written. etcd
+//! stores them as JSON in a hidden directory of the v2 store (`/2`). Here they are kept outside the tree, but
+//! each [`Change`] consumes as many v2 indices as it does in etcd.
 //!
-//! | part | is |
+//! | part | purpose |
 //! | --- | --- |
-//! | [`Change`] | what an administrator can ask for, decided when it is applied: see `change` |
-//! | [`Permissions`] | patterns, granting and revoking |
-//! | [`Claim`] | on whose behalf a key is read or written |
-//! | `record` | users and roles as bytes, in checkpoints and hashes |
+//! | [`Change`] | an administrator's change, validated when it is applied |
+//! | [`Permissions`] | matching, granting and revoking key patterns |
+//! | [`Claim`] | the caller of a read or write |
+//! | `record` | the encoding of users and roles, for checkpoints and hashes |
 //!
-//! **A write is judged where it stands in the log.** Its claim travels with it, so that the write
-//! of a user who was revoked meanwhile is refused by every member alike. Passwords are checked
-//! before, by the member that was asked: nothing here knows one.
+//! **Permissions are checked when a write is applied.** The log entry carries the claim, so every member
+//! refuses a write whose permission was revoked after it was proposed. The member that received the request
+//! verifies the password beforehand; this module never sees a plaintext password.
 //!
 //! # Invariants
 //! - No role is called `root`: that one is built in, may do everything, and cannot be changed.
-//! - The switch is on only while there is a user `root`.
+//! - Authentication is enabled only while there is a user `root`.
 //! - Users and roles together have at most [`limits::V2_AUTH_BYTES_MAX`] bytes.
 //!
 //! [`limits::V2_AUTH_BYTES_MAX`]: crate::limits::V2_AUTH_BYTES_MAX
@@ -42,10 +42,10 @@ use permissions::RawKey;
 
 /// The user that must exist, and the role that may do everything.
 pub const ROOT: &str = "root";
-/// The role of those who do not say who they are.
+/// The role of unauthenticated clients.
 pub const GUEST: &str = "guest";
 
-/// A password as it is kept: bcrypt's text. It is never printed.
+/// A bcrypt password hash in text form. Its `Debug` output is redacted.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PasswordHash(pub String);
 
@@ -58,10 +58,9 @@ impl fmt::Debug for PasswordHash {
 /// A user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
-    /// What the password is compared with.
+    /// The password hash.
     pub hash: PasswordHash,
-    /// Names of roles, which need not exist. A list that was never given is told from an empty
-    /// one, as in etcd's JSON.
+    /// Names of roles, which need not exist. As in etcd's JSON, an absent list differs from an empty one.
     pub roles: Option<Vec<String>>,
 }
 
@@ -71,14 +70,14 @@ pub struct Auth {
     users: BTreeMap<String, User>,
     roles: BTreeMap<String, Permissions>,
     enabled: bool,
-    /// The first change takes the indices of the directories that etcd makes for them.
+    /// Whether the v2 indices that etcd uses to create its auth directories have been consumed.
     prepared: bool,
     bytes: usize,
     records_hash: u64,
 }
 
 impl Auth {
-    /// The users and roles of an etcd that has created their directories.
+    /// Builds the state from the users and roles of an etcd store whose auth directories exist.
     ///
     /// # Errors
     /// If they break an invariant.
@@ -101,13 +100,13 @@ impl Auth {
         }
     }
 
-    /// Whether the rules count.
+    /// Whether v2 authentication is enabled.
     #[must_use]
     pub fn is_enabled(&self) -> bool {
         self.enabled
     }
 
-    /// Whether anything was ever changed: etcd's switch is a node that does not exist before.
+    /// Whether etcd's auth directories and `/2/enabled` would exist. The first change creates them.
     #[must_use]
     pub fn is_prepared(&self) -> bool {
         self.prepared
@@ -124,7 +123,7 @@ impl Auth {
         self.users.get(name)
     }
 
-    /// The roles of a user as they count: the user `root` always has the role `root`.
+    /// The effective roles of a user: the user `root` always has the role `root`.
     #[must_use]
     pub fn roles_of(&self, name: &str) -> Option<Vec<&str>> {
         let user = self.users.get(name)?;
@@ -135,7 +134,7 @@ impl Auth {
         Some(roles)
     }
 
-    /// The names of all roles in order, the one that is built in among them.
+    /// The sorted names of all roles, including the built-in `root`.
     #[must_use]
     pub fn role_names(&self) -> Vec<&str> {
         let mut names: Vec<&str> = self.roles.keys().map(String::as_str).collect();
@@ -150,13 +149,13 @@ impl Auth {
         if name == ROOT { Some(Permissions::everything()) } else { self.roles.get(name).cloned() }
     }
 
-    /// Whether the key may be read or written. Without a claim nobody was asked: that is a guest.
+    /// Whether the caller has this access to the key. A request without a claim is treated as a guest's.
     #[must_use]
     pub fn permits(&self, claim: Option<&Claim>, path: &Path, access: Access) -> bool {
         self.permits_key(claim, path.as_bytes(), access)
     }
 
-    /// The same for the bytes of a path.
+    /// Like `permits`, for a path given as bytes.
     pub(super) fn permits_key(&self, claim: Option<&Claim>, path: &[u8], access: Access) -> bool {
         if !self.enabled {
             return true;
@@ -187,7 +186,7 @@ impl Auth {
             }
     }
 
-    /// A mark that changes with the caller's password; zero for whoever has none.
+    /// A fingerprint of the caller's password hash; zero for a guest or an unknown user.
     pub(super) fn password_mark(&self, caller: &Caller) -> u64 {
         let Caller::User(name) = caller else { return 0 };
         let user = core::str::from_utf8(name).ok().and_then(|name| self.users.get(name));
@@ -232,7 +231,7 @@ impl Auth {
         };
     }
 
-    /// A record takes another one's place.
+    /// Updates the total size and the digest when the record `new` replaces `old`.
     fn count(&mut self, old: Option<Vec<u8>>, new: Option<Vec<u8>>) {
         if let Some(old) = old {
             self.bytes -= old.len();

@@ -1,8 +1,7 @@
-//! What a role permits: patterns of keys.
+//! The permissions of a v2 role, which are key patterns.
 //!
-//! A pattern that ends in `*` covers every key that begins with what stands before it, any other
-//! one just the key that it is. Both are compared with the key as it was given, a slash at its
-//! end included: `/a/*` does not cover `/a`.
+//! A pattern that ends in `*` matches by prefix, and any other pattern matches exactly one key. The key is
+//! compared including any trailing slash that the client sent: `/a/*` matches `/a/`, but not `/a`.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -19,26 +18,26 @@ pub enum Access {
     Write,
 }
 
-/// Patterns of the keys that may be read and written. A list that was never given is told from an
-/// empty one, as in etcd's JSON.
+/// Patterns of the keys that may be read and written. As in etcd's JSON, an absent list differs from an empty
+/// one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Permissions {
-    /// May be read.
+    /// Patterns of readable keys.
     pub read: Option<Vec<String>>,
-    /// May be written.
+    /// Patterns of writable keys.
     pub write: Option<Vec<String>>,
 }
 
 /// A key as the client gave it.
 #[derive(Clone, Copy)]
 pub(super) struct RawKey<'a> {
-    /// Without a slash at its end: the root has none at all.
+    /// The key without a trailing slash; empty for the root directory.
     stem: &'a [u8],
     slash: bool,
 }
 
 impl<'a> RawKey<'a> {
-    /// `path` is that of a [`Path`](crate::store::v2::Path).
+    /// `path` must be the bytes of a [`Path`](crate::store::v2::Path).
     pub(super) fn new(path: &'a [u8], slash: bool) -> Self {
         let stem = if path == b"/" { &[] } else { path };
         Self { stem, slash }
@@ -58,20 +57,20 @@ impl<'a> RawKey<'a> {
 }
 
 impl Permissions {
-    /// What the roles `root` and, when it is first made, `guest` permit.
+    /// Read and write access to all keys: the permissions of `root`, and the initial ones of `guest`.
     #[must_use]
     pub fn everything() -> Self {
         let all = || Some(Vec::from([String::from("/*")]));
         Self { read: all(), write: all() }
     }
 
-    /// Whether nothing is permitted, or asked for.
+    /// Whether neither list has a pattern.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.read.iter().chain(&self.write).all(Vec::is_empty)
     }
 
-    /// Whether a key is covered; a `recursive` request is by prefixes only.
+    /// Whether a pattern matches the key. Only prefix patterns can match a `recursive` request.
     pub(super) fn permit(&self, access: Access, key: RawKey<'_>, recursive: bool) -> bool {
         let list = match access {
             Access::Read => &self.read,
@@ -86,7 +85,7 @@ impl Permissions {
     /// These permissions with others added.
     ///
     /// # Errors
-    /// When one of them is there already.
+    /// If a pattern in `more` is already granted.
     pub(super) fn granted(&self, more: &Self) -> Result<Self, ChangeError> {
         let add = |list: &Option<Vec<String>>, more: &Option<Vec<String>>, access| {
             let mut set: BTreeSet<String> = list.iter().flatten().cloned().collect();
@@ -101,7 +100,7 @@ impl Permissions {
         Ok(Self { read, write: add(&self.write, &more.write, Access::Write)? })
     }
 
-    /// These permissions without others; what is not there is not missed.
+    /// These permissions without `others`. Patterns that were not granted are ignored.
     pub(super) fn revoked(&self, others: &Self) -> Self {
         let remove = |list: &Option<Vec<String>>, others: &Option<Vec<String>>| {
             let mut set: BTreeSet<&String> = list.iter().flatten().collect();

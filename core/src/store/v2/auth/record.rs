@@ -44,10 +44,10 @@ pub(in crate::store::v2) fn all(auth: &Auth) -> impl Iterator<Item = Vec<u8>> {
     switches.into_iter().chain(users).chain(roles)
 }
 
-/// Takes one record of [`all`], in its order.
+/// Loads one record. Records must come in the order in which [`all`] returns them.
 ///
 /// # Errors
-/// When it is malformed, out of its order, or too much.
+/// If the record is malformed or out of order, or the size limit is exceeded.
 pub(in crate::store::v2) fn load(auth: &mut Auth, reader: &mut Reader) -> Result<(), DecodeError> {
     let kind = reader.u8()?;
     match kind {
@@ -79,10 +79,10 @@ pub(in crate::store::v2) fn load(auth: &mut Auth, reader: &mut Reader) -> Result
     Ok(())
 }
 
-/// What [`load`] could not see with each record.
+/// Checks, after the last record, the invariant that [`load`] cannot check record by record.
 ///
 /// # Errors
-/// When the switch is on, and nobody could turn it off.
+/// If authentication is enabled without a user `root`.
 pub(in crate::store::v2) fn finish(auth: &Auth) -> Result<(), DecodeError> {
     let locked = auth.enabled && !auth.users.contains_key(ROOT);
     let rule = "v2 authentication is enabled without a user root";
@@ -98,7 +98,7 @@ fn expect_behind<T>(
     if behind { Ok(()) } else { Err(reader.error("v2 auth records are out of order")) }
 }
 
-/// Writes a list that may not have been given.
+/// Writes an optional list.
 pub(in crate::store) fn put_list(out: &mut impl Write, list: Option<&[String]>) {
     out.put_flag(list.is_some());
     if let Some(list) = list {

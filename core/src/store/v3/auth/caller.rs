@@ -1,4 +1,4 @@
-//! On whose behalf something is asked.
+//! The caller of a v3 request, and its encoding in commands.
 
 use alloc::vec::Vec;
 
@@ -6,29 +6,29 @@ use bytes::Bytes;
 
 use crate::codec::{Reader, Write};
 
-/// First bytes of a caller among those of a command. Those of v2's claims are smaller.
+/// The first byte of an encoded caller. A v2 claim uses the same field and starts with a smaller byte.
 const MEMBER: u8 = 16;
 const NOBODY: u8 = 32;
 const USER: u8 = 48;
 
-/// Who asks something of v3.
+/// The identity under which a v3 request runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Caller {
     /// A member, on its own behalf: it may do everything.
     Member,
-    /// Somebody who did not say.
+    /// An unauthenticated client.
     Nobody,
-    /// A user, who has proved it.
+    /// An authenticated user.
     User {
         /// The name.
         name: Bytes,
-        /// Of users and roles, when he proved it.
+        /// The auth revision at which the user was authenticated.
         revision: u64,
     },
 }
 
 impl Caller {
-    /// A caller as a command carries him.
+    /// Encodes the caller for a command.
     ///
     /// ```text
     /// offset  0      1
@@ -49,8 +49,7 @@ impl Caller {
         }
     }
 
-    /// The counterpart of [`Self::encode`]. Whatever else a command carries, or nothing, says nothing
-    /// of v3's users.
+    /// The counterpart of [`Self::encode`]. Empty or malformed input and v2 claims decode to `Nobody`.
     #[must_use]
     pub fn decode(bytes: &Bytes) -> Self {
         let mut reader = Reader::new(bytes.clone());
@@ -66,13 +65,13 @@ impl Caller {
         }
     }
 
-    /// Whether a command carries a caller of v3.
+    /// Whether the bytes encode a v3 caller, as opposed to a v2 claim or nothing.
     #[must_use]
     pub fn is_in(bytes: &Bytes) -> bool {
         bytes.first().is_some_and(|kind| *kind >= MEMBER)
     }
 
-    /// The user's name, if it is one's.
+    /// The user name, if the caller is a user and the name is valid UTF-8.
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         match self {

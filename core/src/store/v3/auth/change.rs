@@ -1,5 +1,5 @@
-//! Changes of users and roles. Each is one command, decided when it is applied; the order of the checks
-//! is etcd's.
+//! Changes to v3 users and roles. Each is one command that is validated when it is applied, with the checks
+//! in the same order as in etcd.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -10,57 +10,57 @@ use super::{Auth, Permission, ROOT, Refusal, User};
 use crate::limits;
 use crate::store::v2::auth::PasswordHash;
 
-/// What can be asked for.
+/// A change to v3 users or roles, or to whether authentication is enabled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Makes the rules count.
+    /// Enables authentication.
     Enable,
-    /// Makes them count no more. Everybody is logged out.
+    /// Disables authentication, which logs out all users.
     Disable,
     /// Creates a user.
     AddUser {
         /// The name.
         name: String,
-        /// Of the password; none for a user without.
+        /// The password hash; `None` for a user without a password.
         hash: Option<PasswordHash>,
     },
     /// Removes a user.
     DeleteUser(String),
-    /// Gives a user another password. One who has none stays without.
+    /// Changes a user's password. A user that was created without a password does not get one.
     ChangePassword {
         /// The name.
         name: String,
-        /// Of the password.
+        /// The new password hash.
         hash: Option<PasswordHash>,
     },
-    /// Gives a user a role. `root` need not exist for that.
+    /// Grants a role to a user. The role must exist, unless it is `root`.
     GrantRole {
-        /// Whom.
+        /// The user's name.
         user: String,
-        /// Which.
+        /// The role's name.
         role: String,
     },
-    /// Takes a role from a user.
+    /// Revokes a role from a user.
     RevokeRole {
-        /// From whom.
+        /// The user's name.
         user: String,
-        /// Which.
+        /// The role's name.
         role: String,
     },
     /// Creates a role.
     AddRole(String),
-    /// Removes a role, also from all who have it.
+    /// Removes a role, and revokes it from all users.
     DeleteRole(String),
-    /// Lets a role do something, instead of what it might do with the same interval.
+    /// Grants a permission to a role, replacing any that the role has for the same key range.
     Grant {
-        /// Which.
+        /// The role's name.
         role: String,
-        /// What.
+        /// The permission to grant.
         permission: Permission,
     },
-    /// Takes what a role may do with an interval.
+    /// Revokes a role's permission for exactly this key range.
     Revoke {
-        /// Which.
+        /// The role's name.
         role: String,
         /// As in [`Permission::key`].
         key: Bytes,
@@ -70,7 +70,7 @@ pub enum Change {
 }
 
 impl Change {
-    /// The user whose password it can set.
+    /// The user whose password this change can set.
     #[must_use]
     pub fn user(&self) -> Option<&str> {
         match self {
@@ -79,14 +79,14 @@ impl Change {
         }
     }
 
-    /// Puts in what a password was hashed to; a change without a password stays as it is.
+    /// Sets the password hash. Does nothing if this kind of change has no password.
     pub fn set_hash(&mut self, new: PasswordHash) {
         if let Self::AddUser { hash, .. } | Self::ChangePassword { hash, .. } = self {
             *hash = Some(new);
         }
     }
 
-    /// Whether it only takes something away.
+    /// Whether the change only deletes, revokes or disables, and so needs no additional space.
     #[must_use]
     pub fn shrinks(&self) -> bool {
         match self {
@@ -99,10 +99,10 @@ impl Change {
 }
 
 impl Auth {
-    /// Carries a change out. Whoever asks may do it.
+    /// Applies a change. This does not check permissions: the request must already be authorized.
     ///
     /// # Errors
-    /// Why nothing was changed.
+    /// If the change is invalid or would exceed the size limit. The state is then unchanged.
     pub fn apply(&mut self, change: &Change) -> Result<(), Refusal> {
         if self.growth(change) > limits::V3_AUTH_BYTES_MAX.saturating_sub(self.bytes) {
             return Err(Refusal::TooLarge);
@@ -128,10 +128,11 @@ impl Auth {
         Ok(())
     }
 
-    /// Whether a user may log in who has shown the password of this mark.
+    /// Checks that a login is still valid. `mark` is the fingerprint of the hash against which the password
+    /// was verified.
     ///
     /// # Errors
-    /// Why not.
+    /// If authentication is disabled, or the user is unknown, has no password or now has a different one.
     pub fn log_in(&self, user: &str, mark: u64) -> Result<(), Refusal> {
         if !self.enabled {
             return Err(Refusal::NotEnabled);
@@ -140,7 +141,7 @@ impl Auth {
         user.map(|_| ()).ok_or(Refusal::WrongPassword)
     }
 
-    /// What a change may add at most, in bytes of records.
+    /// An upper bound on the bytes that a change adds to the records.
     fn growth(&self, change: &Change) -> usize {
         const RECORD_BYTES: usize = 64;
         let given = match change {
@@ -265,7 +266,7 @@ impl Auth {
         Ok(&role.permissions)
     }
 
-    /// What `root` is must stay while the rules count.
+    /// Refuses a change that removes the user `root` or its role (`is_root`) while authentication is enabled.
     fn guard_root(&self, is_root: bool) -> Result<(), Refusal> {
         if self.enabled && is_root { Err(Refusal::InvalidManagement) } else { Ok(()) }
     }

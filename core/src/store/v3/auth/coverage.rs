@@ -1,4 +1,4 @@
-//! The keys that a role covers, so that a key is found without looking at every permission.
+//! The key ranges that a role covers, merged and sorted so that a permission check is one binary search.
 
 use alloc::vec::Vec;
 
@@ -6,11 +6,11 @@ use bytes::Bytes;
 
 use super::{Access, Permission};
 
-/// Keys from the first one up to, and without, the second; without one there is no end.
+/// A key range with an inclusive start and an exclusive end. An end of `None` is unbounded.
 type Span = (Bytes, Option<Bytes>);
 
 /// # Invariants
-/// - In each list spans ascend, and between two of them lie keys that neither covers.
+/// - The spans of each list are sorted, and neither overlap nor touch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Coverage {
     read: Vec<Span>,
@@ -18,7 +18,7 @@ pub(super) struct Coverage {
 }
 
 impl Coverage {
-    /// `permissions` are in the order of their keys.
+    /// `permissions` must be sorted by key.
     pub(super) fn of(permissions: &[Permission]) -> Self {
         let spans = |wanted: Access| {
             merged(permissions.iter().filter(|found| found.access.has(wanted)).map(span))
@@ -47,8 +47,8 @@ impl Coverage {
         is_empty || self.reaches(access, start).is_some_and(|reached| !is_beyond(end, reached))
     }
 
-    /// Up to where everything is covered from this key on: some key, or for ever. None if the key
-    /// itself is not.
+    /// The end of the span that contains `key`: `Some(None)` if it is unbounded, and `None` if the key is not
+    /// covered.
     pub(super) fn reaches(&self, access: Access, key: &[u8]) -> Option<Option<&Bytes>> {
         let spans = if access == Access::Read { &self.read } else { &self.write };
         let behind = spans.partition_point(|(start, _)| start[..] <= *key);
@@ -57,7 +57,7 @@ impl Coverage {
     }
 }
 
-/// Joins the spans that touch or overlap. They come in the order of their starts.
+/// Merges spans that touch or overlap. The input must be sorted by start key.
 fn merged(sorted: impl Iterator<Item = Span>) -> Vec<Span> {
     let mut spans: Vec<Span> = Vec::new();
     for (start, end) in sorted {
@@ -82,12 +82,12 @@ fn span(permission: &Permission) -> Span {
     (permission.key().clone(), end)
 }
 
-/// The first key behind this one.
+/// The smallest key that is greater than `key`.
 fn next_key(key: &[u8]) -> Bytes {
     [key, &[0]].concat().into()
 }
 
-/// Whether an end lies further than another one.
+/// Whether `end` is greater than `other`, where `None` is unbounded.
 fn is_beyond(end: Option<&Bytes>, other: Option<&Bytes>) -> bool {
     match (end, other) {
         (_, None) => false,

@@ -1,26 +1,26 @@
-//! v3's users and roles, and the switch that makes them count.
+//! The v3 auth state: users, roles, and whether authentication is enabled.
 //!
-//! A user has a password's hash and the names of roles; a role has intervals of keys that may be read
-//! or written. Who has the role `root` may do everything. The rights of all his roles add up: what
-//! two neighbouring intervals cover together may be read in one range.
+//! A user has a password hash and role names. A role has key ranges that may be read or written, and the role
+//! `root` permits everything. A user's permissions are the union over all of the user's roles, so one request
+//! may span two adjacent ranges.
 //!
-//! | part | is |
+//! | part | purpose |
 //! | --- | --- |
-//! | [`Change`] | what an administrator can ask for, decided when it is applied |
-//! | [`Permission`], `coverage` | intervals, as they were granted and as they are looked up |
-//! | [`Caller`] | on whose behalf something is asked; it travels with a command |
-//! | `rights` | what each request takes |
-//! | `record` | users and roles as bytes, in checkpoints and hashes |
+//! | [`Change`] | an administrator's change, validated when it is applied |
+//! | [`Permission`], `coverage` | key ranges as granted, and merged for lookup |
+//! | [`Caller`] | the identity of a request, which is stored in its command |
+//! | `rights` | the permissions that each request requires |
+//! | `record` | the encoding of users and roles, for checkpoints and hashes |
 //!
-//! **A write is judged where it stands in the log**, by the state that it meets there: every member
-//! alike refuses the write of a user who was revoked meanwhile. A read is judged by the state that
-//! answers it.
+//! **Permissions are checked when a write is applied**, so every member refuses a write whose permission was
+//! revoked after it was proposed. A read is checked against the state that serves it.
 //!
-//! Each change takes a *revision* (not the store's). Whoever was known at an earlier one has to say
-//! again who he is (etcd): what he asks is refused, and nothing else can come of it.
+//! Each change to users or roles increments the *auth revision*, which is separate from the store's revision.
+//! As in etcd, a caller that was authenticated at an older auth revision must authenticate again: its
+//! requests for keys are refused and have no effect.
 //!
 //! # Invariants
-//! - The switch is on only while there is a user `root` with the role `root`.
+//! - Authentication is enabled only while there is a user `root` with the role `root`.
 //! - Users and roles together have at most [`limits::V3_AUTH_BYTES_MAX`] bytes.
 //!
 //! [`limits::V3_AUTH_BYTES_MAX`]: crate::limits::V3_AUTH_BYTES_MAX
@@ -53,20 +53,20 @@ use coverage::Coverage;
 /// The user that must exist, and the role that may do everything.
 pub const ROOT: &str = "root";
 
-/// Why something is refused, or has no answer.
+/// Why an auth request or a permission check failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// Nobody can make the rules count without a user `root`.
+    /// Authentication cannot be enabled without a user `root`.
     NoRootUser,
     /// The user `root` does not have the role `root`.
     NoRootRole,
-    /// There is such a user.
+    /// The user already exists.
     UserExists,
     /// There is no such user.
     NoSuchUser,
-    /// A user needs a name; or the caller did not say his.
+    /// The user name is empty, or the caller is unauthenticated.
     Nameless,
-    /// There is such a role.
+    /// The role already exists.
     RoleExists,
     /// There is no such role.
     NoSuchRole,
@@ -76,37 +76,38 @@ pub enum Refusal {
     RoleNotGranted,
     /// The role does not have this permission.
     PermissionNotGranted,
-    /// What `root` is must stay while the rules count; or a permission is none.
+    /// The change would remove the user `root` or its role while authentication is enabled, or a permission
+    /// is invalid.
     InvalidManagement,
-    /// There is no such user, or he has another password.
+    /// The user does not exist, or the password is wrong.
     WrongPassword,
-    /// This user cannot log in: he is known by his certificate.
+    /// The user has no password to log in with, or a supplied password hash cannot be decoded.
     NoPassword,
-    /// This member can read signed tokens, but not sign any.
+    /// This member can verify JWTs, but has no key to sign them.
     NoSigningKey,
-    /// There is nothing to log in to: the rules do not count.
+    /// A login was attempted while authentication is disabled.
     NotEnabled,
-    /// The token is none, or has expired.
+    /// The token is invalid or has expired.
     UnknownToken,
-    /// Users or roles have changed since the caller was known.
+    /// Users or roles have changed since the caller was authenticated.
     OldRevision,
     /// The caller may not do this.
     NotPermitted,
-    /// There would be too much of users and roles.
+    /// Users and roles would exceed their size limit.
     TooLarge,
 }
 
 /// A user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
-    /// What the password is compared with; none for who has none and is known by a certificate.
+    /// The password hash; `None` for a user without a password, who authenticates with a certificate.
     pub hash: Option<PasswordHash>,
-    /// Names of roles, in order. All of them exist, but perhaps `root`.
+    /// Sorted role names. All of these roles exist, except possibly `root`.
     pub roles: Vec<String>,
 }
 
 impl User {
-    /// Changes with the password; zero for a user without.
+    /// A fingerprint of the password hash; zero for a user without a password.
     #[must_use]
     pub fn mark(&self) -> u64 {
         self.hash.as_ref().map_or(0, |hash| hash::of_block(hash.0.as_bytes()))
@@ -120,7 +121,7 @@ impl User {
 /// A role.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Role {
-    /// In the order of their keys.
+    /// Sorted by key.
     permissions: Vec<Permission>,
     coverage: Rc<Coverage>,
 }
@@ -152,16 +153,15 @@ impl Default for Auth {
 }
 
 impl Auth {
-    /// As it was kept somewhere, before its users and roles are put in and [`Self::complete`] has
-    /// looked at it.
+    /// Starts loading a stored state. Add its users and roles, then call [`Self::complete`].
     pub(in crate::store) fn kept(enabled: bool, revision: u64) -> Self {
         Self { enabled, revision, ..Self::default() }
     }
 
-    /// All users and roles that were kept are there.
+    /// Validates a stored state after all its users and roles have been added.
     ///
     /// # Errors
-    /// When nobody could have come to them by changes.
+    /// If no sequence of changes could have produced this state.
     pub(in crate::store) fn complete(self) -> Result<Self, &'static str> {
         let is_new = self.revision < 2 && self.bytes > 0;
         match () {
@@ -176,7 +176,7 @@ impl Auth {
         }
     }
 
-    /// Whether the rules count.
+    /// Whether v3 authentication is enabled.
     #[must_use]
     pub fn is_enabled(&self) -> bool {
         self.enabled
@@ -187,7 +187,7 @@ impl Auth {
         self.revision == 1 && !self.enabled
     }
 
-    /// Counts the changes, from 1.
+    /// The auth revision, which starts at 1.
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.revision
@@ -232,7 +232,7 @@ impl Auth {
         };
     }
 
-    /// Permissions come in the order of their keys.
+    /// Sets a role's permissions, which must be sorted by key. `None` removes the role.
     pub(in crate::store) fn put_role(
         &mut self,
         name: String,
@@ -259,7 +259,7 @@ impl Auth {
         self.bytes > limits::V3_AUTH_BYTES_MAX
     }
 
-    /// A record takes another one's place.
+    /// Updates the total size and the digest when the record `new` replaces `old`, and clears the cache.
     fn count(&mut self, old: Option<Vec<u8>>, new: Option<Vec<u8>>) {
         self.coverages = CoverageCache::default();
         if let Some(old) = old {

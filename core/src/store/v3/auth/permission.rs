@@ -14,7 +14,7 @@ pub enum Access {
 }
 
 impl Access {
-    /// Whether this covers reading, or writing.
+    /// Whether this access includes `wanted`.
     pub(super) fn has(self, wanted: Self) -> bool {
         self == Self::ReadWrite || self == wanted
     }
@@ -23,17 +23,17 @@ impl Access {
 /// An interval of keys, and what may be done there.
 ///
 /// # Invariants
-/// - `end` is empty for one key, a zero byte for all keys behind, and else beyond `key`.
+/// - `end` is empty for one key, a zero byte for all keys from `key` on, and otherwise greater than `key`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Permission {
-    /// See there.
+    /// The access that is granted.
     pub access: Access,
     key: Bytes,
     end: Bytes,
 }
 
 impl Permission {
-    /// A permission; none if the interval is none.
+    /// Returns `None` if `key` is empty or the range is invalid.
     #[must_use]
     pub fn new(access: Access, key: Bytes, end: Bytes) -> Option<Self> {
         let is_interval = end.is_empty() || end[..] == [0] || end > key;
@@ -46,7 +46,7 @@ impl Permission {
         &self.key
     }
 
-    /// Where it ends, in the words of a range.
+    /// The end of the range, encoded like etcd's `range_end`.
     #[must_use]
     pub fn end(&self) -> &Bytes {
         &self.end

@@ -1,47 +1,47 @@
-//! Questions about users and roles.
+//! Read-only requests about users and roles.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{Auth, Caller, Permission, ROOT, Refusal};
 
-/// What can be asked.
+/// A read-only auth request. It requires the role `root` unless stated otherwise.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Query {
-    /// Whether the rules count. Everybody may know.
+    /// Whether authentication is enabled. Requires no permission.
     Status,
-    /// The roles of a user. He may know them.
+    /// The roles of a user. Users may read their own.
     User(String),
     /// The names of all users.
     Users,
-    /// What a role permits. Who has it may know.
+    /// The permissions of a role. Users that have the role may read them.
     Role(String),
     /// The names of all roles.
     Roles,
 }
 
-/// What is answered.
+/// The response to an auth request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Information {
-    /// To a change.
+    /// A change has been applied.
     Done,
-    /// To who logs in: by this he is known.
+    /// The auth token of a successful login.
     Token(String),
-    /// To [`Query::Status`].
+    /// The response to [`Query::Status`].
     Status {
-        /// Whether the rules count.
+        /// Whether authentication is enabled.
         enabled: bool,
-        /// How many changes there were.
+        /// The auth revision.
         revision: u64,
     },
-    /// Names of users or roles, in their order.
+    /// Sorted names of users or roles.
     Names(Vec<String>),
-    /// To [`Query::Role`]; none for the role `root`, which permits everything.
+    /// The response to [`Query::Role`]; `None` for the role `root`, which permits everything.
     Role(Option<Vec<Permission>>),
 }
 
 impl Information {
-    /// How much it tells: names, or permissions.
+    /// The number of names or permissions in the response.
     pub(crate) fn len(&self) -> usize {
         match self {
             Self::Names(names) => names.len(),
@@ -52,10 +52,10 @@ impl Information {
 }
 
 impl Auth {
-    /// Answers a question.
+    /// Authorizes and serves a query.
     ///
     /// # Errors
-    /// The caller may not know it, or there is no such user or role.
+    /// If the caller lacks permission, or there is no such user or role.
     pub fn answer(&self, caller: &Caller, query: &Query) -> Result<Information, Refusal> {
         let is_root = self.check_root(caller);
         let names = |names: Vec<&String>| names.into_iter().cloned().collect();

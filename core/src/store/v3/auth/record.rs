@@ -36,7 +36,7 @@ pub(super) fn of_role(name: &str, permissions: &[Permission]) -> Vec<u8> {
     out
 }
 
-/// A permission's own layout; commands use it as well.
+/// Writes a permission. Commands use the same encoding.
 pub(in crate::store) fn put_permission(out: &mut impl Write, permission: &Permission) {
     let place = ACCESSES.iter().position(|access| *access == permission.access);
     out.put_byte(u8::try_from(place.unwrap_or_default()).unwrap_or_default());
@@ -52,7 +52,7 @@ pub(in crate::store) fn read_permission(reader: &mut Reader) -> Result<Permissio
     permission.ok_or_else(|| reader.error("a permission is invalid"))
 }
 
-/// Writes everything: the switch, the revision, and the records.
+/// Writes the enabled flag, the auth revision and all records.
 pub(in crate::store) fn put_all(out: &mut impl Write, auth: &Auth) {
     out.put_flag(auth.enabled);
     out.put_u64(auth.revision);
@@ -64,7 +64,7 @@ pub(in crate::store) fn put_all(out: &mut impl Write, auth: &Auth) {
 /// The counterpart of [`put_all`].
 ///
 /// # Errors
-/// When something is malformed, or nobody could switch the rules off.
+/// If the data is malformed or breaks an invariant of `Auth`.
 pub(in crate::store) fn read_all(reader: &mut Reader) -> Result<Auth, DecodeError> {
     let (enabled, revision) = (reader.flag()?, reader.u64()?);
     let mut auth = Auth::kept(enabled, revision);

@@ -1,17 +1,19 @@
-//! What each request takes, in one place.
+//! The permissions that each v3 request requires.
 //!
-//! | asked | takes |
+//! | request | requires |
 //! | --- | --- |
-//! | to read or watch keys, to compare them | reading them |
-//! | to put or remove keys | writing them, and reading them if the pairs before are wanted |
-//! | to attach a key to a lease | writing all keys that it has: who cannot end it shall not fill it |
-//! | a transaction | all of this, for every condition and for both lists, however deep |
-//! | to revoke a lease or keep it alive | writing all its keys |
-//! | the keys of a lease | reading them |
-//! | to grant a lease; who the members are, and how they are | to be somebody |
+//! | read, watch or compare keys | read access |
+//! | put or delete keys | write access, and read access if `prev_kv` is set |
+//! | attach a key to a lease | write access to all keys of the lease, the same as for revoking it |
+//! | transaction | the above for every comparison and both branches, including nested transactions |
+//! | revoke a lease or keep it alive | write access to all its keys |
+//! | list the keys of a lease | read access to all its keys |
+//! | list all leases | read access to the keys of every lease |
+//! | grant a lease; list members or alarms; read a member's status | an authenticated caller |
 //! | everything else | the role `root` |
 //!
-//! The first refusal counts: who is nobody, or was known too long ago, hears that first.
+//! The first failed check determines the error. An unauthenticated caller or an old auth revision is reported
+//! before a missing permission.
 
 use alloc::collections::BTreeSet;
 use alloc::rc::Rc;
@@ -24,10 +26,10 @@ use crate::store::v3::{DeleteRange, Interval, LeaseId, Op, Put, Store, Txn, Writ
 type Judgement = Result<(), Refusal>;
 
 impl Auth {
-    /// Whether the caller may change everything.
+    /// Checks that the caller has the permissions of the role `root`.
     ///
     /// # Errors
-    /// Why not.
+    /// If authentication is enabled and the caller is neither a member nor a user with that role.
     pub fn check_root(&self, caller: &Caller) -> Judgement {
         match self.known(caller)? {
             Some(user) if !user.is_root() => Err(Refusal::NotPermitted),
@@ -35,16 +37,17 @@ impl Auth {
         }
     }
 
-    /// Whether the caller has shown who he is. A certificate's name need not be a user's (etcd).
+    /// Checks that the caller is authenticated. As in etcd, a certificate's common name need not be an
+    /// existing user.
     ///
     /// # Errors
-    /// He has not.
+    /// If authentication is enabled and the caller is unauthenticated.
     pub fn check_known(&self, caller: &Caller) -> Judgement {
         let is_nobody = *caller == Caller::Nobody && self.is_enabled();
         if is_nobody { Err(Refusal::Nameless) } else { Ok(()) }
     }
 
-    /// The user who asks; none if he need not be one.
+    /// Looks up the caller's user. Returns `None` if authentication is disabled or the caller is a member.
     fn known(&self, caller: &Caller) -> Result<Option<&User>, Refusal> {
         match caller {
             Caller::Nobody if self.is_enabled() => Err(Refusal::Nameless),
@@ -56,8 +59,8 @@ impl Auth {
         }
     }
 
-    /// The keys that the caller may use; none if there is no restriction. Here it counts when the
-    /// caller was known.
+    /// The keys that the caller may use; `None` if there is no restriction. Refuses a caller that was
+    /// authenticated at an old auth revision.
     fn coverage(&self, caller: &Caller) -> Result<Option<Rc<Coverage>>, Refusal> {
         if let Caller::User { revision, .. } = caller
             && self.is_enabled()
@@ -77,17 +80,17 @@ impl Auth {
         }))
     }
 
-    /// Whether the caller may use all these keys.
+    /// Checks that the caller has this access to every key in the range.
     ///
     /// # Errors
-    /// Why not.
+    /// If the caller is unauthenticated, has an old auth revision, or lacks the permission.
     pub fn check_keys(&self, caller: &Caller, interval: &Interval, access: Access) -> Judgement {
         let Some(keys) = self.coverage(caller)? else { return Ok(()) };
         let permitted = match interval {
             Interval::Key(key) => keys.reaches(access, key).is_some(),
             Interval::From(start) => keys.covers(access, start, None),
             Interval::Between(start, end) if end > start => keys.covers(access, start, Some(end)),
-            // It has no keys. Who asks for it has to have rights at both ends (etcd).
+            // An empty or reversed range. As in etcd, it requires permission from `end` through `start`.
             Interval::Between(start, end) => {
                 keys.covers(access, end, Some(start)) && keys.reaches(access, start).is_some()
             }
@@ -95,10 +98,10 @@ impl Auth {
         if permitted { Ok(()) } else { Err(Refusal::NotPermitted) }
     }
 
-    /// Whether the caller may use all keys that a lease has; there need be no such lease.
+    /// Checks that the caller has this access to every key attached to a lease. The lease need not exist.
     ///
     /// # Errors
-    /// Why not.
+    /// If the caller is unauthenticated, has an old auth revision, or lacks the permission.
     pub fn check_lease(
         &self,
         caller: &Caller,
@@ -106,11 +109,11 @@ impl Auth {
         access: Access,
     ) -> Judgement {
         self.check_known(caller)?;
-        // Whoever may everything is not asked since when he is known (etcd).
+        // As in etcd, the auth revision is not checked for a caller with the role `root`.
         if self.check_root(caller).is_ok() {
             return Ok(());
         }
-        // A search for each stretch that he may use, and not for each key.
+        // Skipping to the end of each permitted span costs one search per span instead of one per key.
         let mut next = store.attached_from(lease, &[]);
         while let Some(key) = next {
             let Some(keys) = self.coverage(caller)? else { return Ok(()) };
@@ -123,10 +126,10 @@ impl Auth {
         Ok(())
     }
 
-    /// Whether the caller may write this.
+    /// Checks that the caller may perform a write.
     ///
     /// # Errors
-    /// Why not.
+    /// The error of the first permission check that fails.
     pub fn check_write(&self, caller: &Caller, write: &Write, store: &Store) -> Judgement {
         if !self.is_enabled() {
             return Ok(());
@@ -139,7 +142,7 @@ impl Auth {
         }
     }
 
-    /// `judged` are the leases that he is known to have a right to: each takes a walk through its keys.
+    /// `judged` holds the leases already checked for this request, because each check scans the lease's keys.
     fn check_put(
         &self,
         caller: &Caller,
@@ -167,11 +170,11 @@ impl Auth {
         }
     }
 
-    /// Whether the caller may carry out a transaction, whichever of its lists is taken. One that does
-    /// nothing is everybody's.
+    /// Checks that the caller may run a transaction, whichever branch is taken. An empty transaction requires
+    /// no permission.
     ///
     /// # Errors
-    /// Why not.
+    /// The error of the first permission check that fails.
     pub fn check_txn(&self, caller: &Caller, txn: &Txn, store: &Store) -> Judgement {
         self.check_ops(caller, txn, store, &mut BTreeSet::new())
     }

@@ -1,8 +1,7 @@
-//! Users and roles as clients send them.
+//! Parses the JSON request bodies for users and roles.
 //!
-//! Read as Go's decoder reads them: only the first value of a body counts, names of fields compare
-//! without case, unknown ones are skipped, and `null` is as good as nothing. The media type does
-//! not matter.
+//! As with Go's decoder, only the first JSON value is read, field names are case-insensitive, unknown fields
+//! are skipped, and `null` is treated as absent. The `Content-Type` is ignored.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -15,9 +14,10 @@ use serde::de::{Deserialize, Deserializer, Error, IgnoredAny, MapAccess, SeqAcce
 
 use crate::http::Request;
 
-/// Roles or patterns in one list.
+/// The maximum number of roles or patterns in one list.
 const NAMES_MAX: usize = 10_000;
-/// So often a user's roles may repeat themselves. Each repetition is kept, searched and printed whole (etcd).
+/// The maximum number of duplicates in a user's role list. As in etcd, duplicates are kept, so each one is
+/// searched in permission checks and printed with all its permissions.
 const REPETITIONS_MAX: usize = 16;
 
 /// A list that may be absent.
@@ -32,9 +32,9 @@ pub(super) fn parse<T: for<'de> Deserialize<'de>>(request: &Request) -> Option<T
     serde_json::Deserializer::from_str(&text).into_iter().next()?.ok()
 }
 
-/// An object whose fields are taken one by one.
+/// A JSON object that is deserialized field by field.
 trait Fields: Default {
-    /// Takes the value of a field, whose name is given in lower case.
+    /// Reads the value of a field. `name` is in lower case.
     fn take<'de, A: MapAccess<'de>>(&mut self, name: &str, map: &mut A) -> Result<(), A::Error>;
 }
 
@@ -68,7 +68,7 @@ fn names<'de, A: MapAccess<'de>>(map: &mut A) -> Result<Names, A::Error> {
     Ok(map.next_value::<Option<List>>()?.map(|list| list.0))
 }
 
-/// Names, counted while they are read.
+/// A list of names that enforces `NAMES_MAX` during parsing.
 #[derive(Default)]
 struct List(Vec<String>);
 
@@ -104,7 +104,7 @@ fn is_empty(list: &Names) -> bool {
     list.as_ref().is_none_or(Vec::is_empty)
 }
 
-/// What is asked for a user. It holds a password, so it is never printed.
+/// The body of a PUT request for a user. It holds a password, so it must never be printed.
 #[derive(Default)]
 pub(super) struct UserBody {
     user: String,
@@ -142,10 +142,10 @@ impl<'de> Deserialize<'de> for UserBody {
 }
 
 impl UserBody {
-    /// What it asks for, and the password that is to be hashed first.
+    /// Returns the requested change, and the password that must be hashed before the change is proposed.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The message for the client, if the body is invalid.
     pub(super) fn change(self, name: &str) -> Result<(Change, Option<Password>), &'static str> {
         if self.user != name {
             return Err("User JSON name does not match the name in the URL");
@@ -171,7 +171,7 @@ impl UserBody {
     }
 }
 
-/// What is asked for a role.
+/// The body of a PUT request for a role.
 #[derive(Default)]
 pub(super) struct RoleBody {
     role: String,
@@ -200,10 +200,10 @@ impl<'de> Deserialize<'de> for RoleBody {
 }
 
 impl RoleBody {
-    /// What it asks for.
+    /// Returns the requested change.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The message for the client, if the body is invalid.
     pub(super) fn change(self, name: &str) -> Result<Change, &'static str> {
         if self.role != name {
             return Err("Role JSON name does not match the name in the URL");

@@ -1,21 +1,21 @@
-//! Who asks, and whether they may.
+//! Authenticates v2 requests.
 //!
-//! While authentication is off the gate stands open and costs nothing. When it is on, a request
-//! is held until its caller is known:
+//! While authentication is disabled, requests pass straight through. While it is enabled, a request is held
+//! until its caller is identified:
 //!
 //! | the request has | its caller is |
 //! | --- | --- |
 //! | no `Authorization`, a certificate that names a user | that user |
 //! | no `Authorization` | a guest |
 //! | a user and the right password | that user |
-//! | anything else in `Authorization` | nobody: refused, not taken for a guest |
+//! | anything else in `Authorization` | refused, and not treated as a guest |
 //!
-//! From then on what it asks goes out on behalf of that caller, and the replica judges it: a read
-//! by the state that answers it, a write where it stands in the log. Only administration is
-//! judged here, too, because users and roles are printed from this member's state.
+//! The request then goes to the replica with its caller. The replica checks permissions when it serves a read
+//! or applies a write. Administrative requests are also authorized here, because users and roles are read
+//! directly from this member's state.
 //!
-//! A member that has just started may not have heard yet whether authentication is on; it asks
-//! the replica to be told first.
+//! A member that has just started may not know yet whether authentication is enabled, so requests wait until
+//! the replica has caught up.
 
 use quorra_core::replica::{self, Read, Reply, Request as Question, Response as Content};
 use quorra_core::store::v2::auth::{Auth, Caller, ChangeError, Claim};
@@ -27,14 +27,14 @@ use crate::api::v2::{self, parameters};
 use crate::api::{Begun, Exchange, Outcome, View};
 use crate::http::{Headers, Request, Response};
 
-/// What is behind the gate; the two differ in how a refusal reads.
+/// The kind of endpoint that is protected, which determines the format of error responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Behind {
     Keys,
     Administration,
 }
 
-/// A request that is held, or was let through.
+/// A request that is waiting for authentication or has passed it.
 #[derive(Debug)]
 struct Gate {
     behind: Behind,
@@ -43,26 +43,26 @@ struct Gate {
 
 #[derive(Debug)]
 enum Check {
-    /// This member finds out whether authentication is on. The request begins again then.
+    /// The member must catch up to learn whether authentication is enabled. The request then starts over.
     CatchingUp { request: Request, path: Vec<u8> },
-    /// The password for a key is being checked; what is asked waits.
+    /// A key request waits for its password to be verified.
     Key { claim: Claim, question: Box<Question>, exchange: Box<dyn Exchange> },
-    /// The password of an administrator is being checked. The request begins then.
+    /// An administrative request waits for its password to be verified, and is routed afterwards.
     Administrator { claim: Claim, request: Request, path: Vec<u8> },
-    /// It was let through, on behalf of a caller where that matters.
+    /// The request is running. `claim`, if set, is attached to its further requests to the replica.
     Through { claim: Option<Claim>, exchange: Box<dyn Exchange> },
-    /// It is answered.
+    /// The response has been produced.
     Over,
 }
 
-/// What a request says of its caller.
+/// The credentials of a request.
 #[derive(Debug)]
 pub(in crate::api) enum Said {
-    /// It is this one.
+    /// A guest, or a user identified by a client certificate. Nothing is left to verify.
     Known(Caller),
-    /// It is that user, if the password is right.
+    /// A user name, and a password that is not verified yet.
     Claimed(bytes::Bytes, replica::Password),
-    /// Nothing that makes sense.
+    /// An `Authorization` header that is not valid Basic authentication.
     Nonsense,
 }
 
@@ -70,12 +70,12 @@ fn auth<'a>(view: View<'a>) -> &'a Auth {
     view.replica.state().v2().auth()
 }
 
-/// Whether nobody has to say who he is.
+/// Whether authentication is known to be disabled, which requires that the member has caught up.
 pub(in crate::api) fn is_open(view: View<'_>) -> bool {
     !auth(view).is_enabled() && view.replica.has_caught_up()
 }
 
-/// Whom the fields of a request name.
+/// Reads the credentials from the `Authorization` header or, without one, from the client certificate.
 pub(in crate::api) fn said(headers: &Headers, view: View<'_>) -> Said {
     let header = headers.first("authorization").unwrap_or_default();
     if header.is_empty() {
@@ -90,8 +90,9 @@ pub(in crate::api) fn said(headers: &Headers, view: View<'_>) -> Said {
     }
 }
 
-/// Holds a request for a key until its caller is known. It has begun as if the gate were open:
-/// what is wrong with its parameters comes first. `key` is what follows `/v2/keys`.
+/// Holds a key request until its caller is identified. `key` is the path after `/v2/keys`.
+///
+/// `begun` is the already parsed request, so invalid parameters are reported before invalid credentials.
 pub(in crate::api::v2) fn guard_key(
     request: &Request,
     path: &[u8],
@@ -128,9 +129,10 @@ fn claim(request: &Request, key: &[u8], caller: Caller) -> Claim {
     Claim { caller, slash: key.ends_with(b"/"), recursive: parameters::is_recursive(request) }
 }
 
-/// A watch may still be open when authentication is switched on. It is asked for on behalf of whom
-/// it is judged as then: the user whom a certificate names, else a guest, for no password is
-/// checked while the gate stands open.
+/// Attaches a caller to a watch that starts while authentication is disabled, in case it is enabled later.
+///
+/// The caller is the user that the client certificate names, or else a guest, because passwords are not
+/// verified while authentication is disabled.
 fn owned(request: &Request, key: &[u8], begun: Begun, view: View<'_>) -> Begun {
     let asked = if let Outcome::Ask(question) = &begun.0 { Some(&**question) } else { None };
     if !matches!(asked, Some(Question::Read(Read::V2Watch(_)))) {
@@ -144,7 +146,7 @@ fn owned(request: &Request, key: &[u8], begun: Begun, view: View<'_>) -> Begun {
     (on_behalf(Some(&claim(request, key, caller)), outcome), exchange)
 }
 
-/// Holds a request until its caller is known to be an administrator, and begins it then.
+/// Holds a request until its caller is known to be an administrator, and then routes it.
 pub(in crate::api::v2) fn guard_administration(
     request: &Request,
     path: &[u8],
@@ -170,7 +172,7 @@ pub(in crate::api::v2) fn guard_administration(
     }
 }
 
-/// Holds a request that is not for a key until the member has caught up, and begins it then.
+/// Holds a request other than a key request until the member has caught up, and then restarts it.
 pub(in crate::api::v2) fn await_catch_up(request: &Request, path: &[u8]) -> Begun {
     catch_up(request, path, Behind::Administration)
 }
@@ -201,7 +203,7 @@ fn administer(request: &Request, path: &[u8], claim: Claim, view: View<'_>) -> B
     (outcome, stage.map(|stage| gate(stage) as Box<dyn Exchange>))
 }
 
-/// What is asked, on behalf of a caller.
+/// Attaches the claim, if any, to a request to the replica. Other outcomes are unchanged.
 fn on_behalf(claim: Option<&Claim>, outcome: Outcome) -> Outcome {
     match (claim, outcome) {
         (Some(claim), Outcome::Ask(request)) => {
@@ -234,7 +236,7 @@ impl Gate {
         }
     }
 
-    /// Goes on as what was begun goes on.
+    /// Returns the started request's first outcome, and forwards later replies to its exchange, if any.
     fn follow(&mut self, claim: Option<Claim>, (outcome, exchange): Begun) -> Outcome {
         if let Some(exchange) = exchange {
             self.stage = Check::Through { claim, exchange };
@@ -242,7 +244,7 @@ impl Gate {
         outcome
     }
 
-    /// What was held goes on, now that its caller is known.
+    /// Resumes the held request after the member has caught up or the password has been verified.
     fn let_through(&mut self, view: View<'_>) -> Outcome {
         match std::mem::replace(&mut self.stage, Check::Over) {
             Check::CatchingUp { request, path } => {

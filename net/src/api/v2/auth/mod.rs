@@ -1,15 +1,14 @@
-//! `/v2/auth`: users, roles, and whether they count; and the gate in front of everything that
-//! they guard.
+//! The `/v2/auth` endpoints, and the authentication of all v2 requests.
 //!
-//! | part | is |
+//! | part | purpose |
 //! | --- | --- |
-//! | `gate` | who asks, and whether they may: keys, members, users and roles |
-//! | `basic` | the header that says who asks |
-//! | `body` | what is asked, as Go's `encoding/json` would read it |
-//! | `print` | what is answered, as it would write it |
+//! | `gate` | authenticates requests for keys, members, users and roles |
+//! | `basic` | parses the `Authorization` header |
+//! | `body` | parses request bodies as Go's `encoding/json` does |
+//! | `print` | writes response bodies as Go's `encoding/json` does |
 //!
-//! Users and roles are read from this member's state, as in etcd; a change is one question to the
-//! replica, and its answer says what it came to.
+//! As in etcd, users and roles are read from this member's local state. A change is one request to the
+//! replica, whose reply carries the result.
 
 mod basic;
 mod body;
@@ -38,7 +37,7 @@ enum Place<'a> {
     User(&'a [u8]),
     Roles,
     Role(&'a [u8]),
-    /// Something below a user or a role: there is nothing.
+    /// A path below a user or a role, which is invalid.
     Deeper,
     Unknown,
 }
@@ -59,7 +58,7 @@ impl<'a> Place<'a> {
         }
     }
 
-    /// What is wrong with a request before anybody asks whose it is.
+    /// The error response for an invalid path or method. It takes precedence over authentication.
     fn refuse(self, method: &Method) -> Option<Response> {
         let listed = matches!(self, Self::Users | Self::Roles);
         match self {
@@ -73,14 +72,14 @@ impl<'a> Place<'a> {
     }
 }
 
-/// Whether only an administrator may ask this; `rest` is what follows `/v2/auth`.
+/// Whether the request requires the role `root`. `rest` is the path after `/v2/auth`.
 pub(super) fn is_guarded(request: &Request, rest: &[u8]) -> bool {
     let place = Place::of(rest);
     let open = place == Place::Switch && request.method == Method::Get;
     !open && place.refuse(&request.method).is_none()
 }
 
-/// Begins a request of somebody who may make it; `rest` is what follows `/v2/auth`.
+/// Starts a request that is already authorized. `rest` is the path after `/v2/auth`.
 pub(super) fn begin(request: &Request, rest: &[u8], view: View<'_>) -> Begun {
     let place = Place::of(rest);
     if let Some(refusal) = place.refuse(&request.method) {
@@ -101,7 +100,7 @@ pub(super) fn begin(request: &Request, rest: &[u8], view: View<'_>) -> Begun {
     }
 }
 
-/// The lists take no parameters, but etcd reads them, and blames itself if it cannot.
+/// The list endpoints take no parameters, but etcd parses them anyway and returns 500 if that fails.
 fn is_malformed_listing(place: Place<'_>, request: &Request) -> bool {
     matches!(place, Place::Users | Place::Roles) && Form::parse(request).is_err()
 }
@@ -111,7 +110,7 @@ fn of_cluster(response: Response, view: View<'_>) -> Response {
     response.with("X-Etcd-Cluster-Id", cluster.to_string())
 }
 
-/// The text that a name of a path stands for; names of users and roles are UTF-8.
+/// Converts a path segment to a user or role name, replacing invalid UTF-8.
 fn text(name: &[u8]) -> String {
     String::from_utf8_lossy(name).into_owned()
 }
@@ -132,7 +131,7 @@ fn read(place: Place<'_>, view: View<'_>) -> Response {
     }
 }
 
-/// A change, and who waits for what it comes to.
+/// A requested change, and the exchange that turns its result into a response.
 struct Asked {
     change: Change,
     password: Option<Password>,
@@ -178,7 +177,7 @@ impl Asked {
     }
 }
 
-/// What a change is about: etcd words its refusals differently.
+/// The kind of change, on which etcd's status codes and error messages depend. `Gone` means a deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Subject {
     Switch,
@@ -278,12 +277,12 @@ impl Exchange for ChangeExchange {
     }
 }
 
-/// What anybody is told who is no administrator. Nothing tells of the cluster.
+/// The response to a caller that is not an administrator. It omits the cluster ID header.
 pub(super) fn not_permitted() -> Response {
     message(401, "Insufficient credentials")
 }
 
-/// etcd tells nothing of what went wrong behind this API.
+/// As in etcd, this API does not reveal the cause of an internal failure.
 fn failed(_failure: Failure) -> Response {
     internal_error()
 }

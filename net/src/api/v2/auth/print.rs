@@ -5,10 +5,10 @@ use quorra_core::store::v2::auth::{Auth, Permissions};
 
 use crate::api::v2::json;
 
-/// The longest list of users that is printed, each with all its roles.
+/// The size limit of a user listing, which repeats the permissions of each role for every user that has it.
 const LISTING_BYTES_MAX: usize = 16 << 20;
 
-/// A status and a text.
+/// An HTTP status code and an error message.
 pub(super) type Refused = (u16, String);
 
 pub(super) fn switch(auth: &Auth) -> Bytes {
@@ -21,7 +21,7 @@ pub(super) fn switch(auth: &Auth) -> Bytes {
 /// All users, with those of their roles that exist.
 ///
 /// # Errors
-/// When it is too much.
+/// If the response would exceed `LISTING_BYTES_MAX`.
 pub(super) fn users(auth: &Auth) -> Result<Bytes, Refused> {
     let mut out = BytesMut::new();
     json::put_raw(&mut out, "{\"users\":");
@@ -37,7 +37,7 @@ pub(super) fn users(auth: &Auth) -> Result<Bytes, Refused> {
     Ok(end(out))
 }
 
-/// Whether a list shows that name: etcd lists a directory of its store, which hides some.
+/// Whether listings include this name. etcd lists a v2 directory, which hides names that start with `_`.
 fn is_shown(name: &&str) -> bool {
     !name.starts_with('_')
 }
@@ -45,7 +45,7 @@ fn is_shown(name: &&str) -> bool {
 /// A user with its roles.
 ///
 /// # Errors
-/// When there is no such user, one of its roles does not exist, or it is too much.
+/// If the user or one of its roles does not exist, or the response would exceed `LISTING_BYTES_MAX`.
 pub(super) fn user(auth: &Auth, name: &str) -> Result<Bytes, Refused> {
     let missing = || (404, format!("auth: User {name} does not exist."));
     let roles = auth.roles_of(name).ok_or_else(missing)?;
@@ -58,7 +58,7 @@ pub(super) fn user(auth: &Auth, name: &str) -> Result<Bytes, Refused> {
 /// All roles.
 ///
 /// # Errors
-/// None, so far.
+/// Never: every listed role exists.
 pub(super) fn roles(auth: &Auth) -> Result<Bytes, Refused> {
     let mut out = BytesMut::new();
     json::put_raw(&mut out, "{\"roles\":[");
@@ -73,7 +73,7 @@ pub(super) fn roles(auth: &Auth) -> Result<Bytes, Refused> {
 /// A role.
 ///
 /// # Errors
-/// When there is none.
+/// If the role does not exist.
 pub(super) fn role(auth: &Auth, name: &str) -> Result<Bytes, Refused> {
     Ok(changed_role(name, &find(auth, name)?))
 }
