@@ -1,4 +1,4 @@
-//! Whom a certificate names, and for how long.
+//! Reads the names and the validity period of a certificate.
 
 use std::net::IpAddr;
 
@@ -7,17 +7,18 @@ use rustls::pki_types::CertificateDer;
 use x509_parser::asn1_rs::{Any, Tag};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-/// Whom a certificate names that a trusted authority has signed.
+/// The names in a certificate that a trusted CA has signed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Identity {
-    /// The subject's common name; empty if it has none. To etcd's authentication this is the user
-    /// of a request that brings no other credentials.
+    /// The subject's common name; empty if it has none. As in etcd, this is the user of a request that has no
+    /// other credentials.
     pub common_name: String,
     /// The subject's alternative names that are DNS names, wildcards among them.
     pub dns_names: Vec<String>,
     /// The subject's alternative names that are addresses.
     pub addresses: Vec<IpAddr>,
-    /// Its holder has said in the handshake that he asks for nobody else: [`super::FIRST_HAND`].
+    /// Whether the client declared in the handshake that it sends only its own requests. See
+    /// [`super::FIRST_HAND`].
     pub is_first_hand: bool,
 }
 
@@ -25,7 +26,7 @@ pub struct Identity {
 #[must_use]
 pub fn identity(certificate: &CertificateDer<'_>) -> Option<Identity> {
     let certificate = parse(certificate)?;
-    // The last common name of the subject counts, as in Go.
+    // As in Go, the last common name is used if the subject has several.
     let common_name = certificate.subject().iter_common_name().last();
     let common_name = common_name.and_then(|name| attribute_text(name.attr_value()));
     let mut identity =
@@ -85,8 +86,8 @@ fn address(octets: &[u8]) -> Option<IpAddr> {
     }
 }
 
-/// Whether a certificate is in force at that time, in seconds since 1970; false if it cannot be
-/// read.
+/// Whether `at`, in seconds since 1970, is within the certificate's validity period; false if the certificate
+/// cannot be parsed.
 #[must_use]
 pub fn is_in_force(certificate: &CertificateDer<'_>, at: u64) -> bool {
     parse(certificate).zip(i64::try_from(at).ok()).is_some_and(|(certificate, at)| {
@@ -95,16 +96,16 @@ pub fn is_in_force(certificate: &CertificateDer<'_>, at: u64) -> bool {
     })
 }
 
-/// The end of a certificate.
+/// When a certificate expires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expiry {
     /// The path of its file.
     pub file: String,
-    /// Its last moment in force.
+    /// The end of its validity period.
     pub at: WallTime,
 }
 
-/// A certificate's last moment in force, in the year 2262 at the latest; none if it cannot be read.
+/// The end of a certificate's validity period, capped at the year 2262; `None` if it cannot be parsed.
 #[must_use]
 pub fn not_after(certificate: &CertificateDer<'_>) -> Option<WallTime> {
     let seconds = parse(certificate)?.validity().not_after.timestamp();

@@ -1,16 +1,14 @@
-//! TLS as a filter below the [`host`](crate::host): ciphertext in, plaintext out, and back.
+//! TLS as a filter between the socket and the [`host`](crate::host), which sees only plaintext.
 //!
-//! The one idea: the host knows nothing of TLS. A driver that reads from a socket passes the bytes
-//! through a [`Filter`] before it gives them to its host, and what the host has to say before it
-//! writes it. Which certificates count is the driver's to configure; this module only turns them
-//! into the [`Identity`] that the host is told.
+//! A driver passes the bytes of both directions through a [`Filter`]. The driver configures which
+//! certificates are trusted; this module only extracts the [`Identity`] that is given to the host.
 //!
-//! The invariant: a filter holds no more than one record that is not complete, and no more output
-//! than it was given at once. Ciphertext is taken in whole; plaintext is taken only while no output
-//! waits, so that a client that does not read is seen by the host and not by the filter.
+//! Invariant: a filter buffers at most one incomplete incoming record, and the output of one `send`. It
+//! consumes all ciphertext that it is given. The driver sends plaintext only while no output is pending, so
+//! that backpressure from a client that does not read reaches the host.
 //!
-//! It draws randomness (rustls does, for its handshakes): that is why it lies below the host, and
-//! why the simulator has none.
+//! rustls needs randomness for handshakes. That is why TLS is outside the deterministic host, and why the
+//! simulator runs without it.
 
 mod identity;
 mod signature;
@@ -23,28 +21,29 @@ use std::io::{self, Read, Write};
 use rustls::Connection;
 use rustls::pki_types::CertificateDer;
 
-/// The ciphertext that may be given to [`Filter::receive`] at once, so that the plaintext it makes,
-/// a record from before included, is what a host takes at once.
+/// The most ciphertext to pass to one call of [`Filter::receive`]. The resulting plaintext, including a
+/// previously incomplete record, then fits into one input of the host.
 pub const RECEIVED_BYTES_MAX: usize = 32 << 10;
-/// The plaintext that is taken at once.
+/// The most plaintext that one call of `Filter::send` accepts.
 pub const SENT_BYTES_MAX: usize = 64 << 10;
-/// An application protocol (ALPN, RFC 7301) of our own: HTTP/1.1, from a client who does not lend his
-/// certificate to others, as proxies do to their clients and browsers to other sites. Unlike a field of a
-/// request, neither can be brought to send it.
+/// Quorra's own ALPN protocol (RFC 7301): HTTP/1.1 from a client that sends only its own requests.
+///
+/// A proxy presents its certificate on behalf of its clients, and a browser on behalf of other sites. Either
+/// could be tricked into sending a header, but not into offering this protocol.
 pub const FIRST_HAND: &[u8] = b"quorra-first-hand";
 
 /// One connection's TLS.
 #[derive(Debug)]
 pub struct Filter {
     connection: Connection,
-    /// The other side has said that it sends no more.
+    /// Whether the other side has sent `close_notify`.
     ended: bool,
-    /// This side has.
+    /// Whether this side has queued its `close_notify`.
     closed: bool,
 }
 
 impl Filter {
-    /// A filter for either side, before its handshake or behind it.
+    /// Wraps a client or server connection, before or after its handshake.
     #[must_use]
     pub fn new(connection: impl Into<Connection>) -> Self {
         let mut connection = connection.into();
@@ -52,20 +51,19 @@ impl Filter {
         Self { connection, ended: false, closed: false }
     }
 
-    /// Whether it has still to agree with the other side.
+    /// Whether the handshake is still in progress.
     #[must_use]
     pub fn is_handshaking(&self) -> bool {
         self.connection.is_handshaking()
     }
 
-    /// Whether the other side has said that it sends no more. An end of the wire without that is
-    /// a connection that was cut.
+    /// Whether the other side has sent `close_notify`. An EOF without it means that the stream was truncated.
     #[must_use]
     pub fn has_ended(&self) -> bool {
         self.ended
     }
 
-    /// The certificate that the other side has shown and that was verified.
+    /// The leaf certificate that the other side presented in the handshake.
     #[must_use]
     pub fn certificate(&self) -> Option<&CertificateDer<'static>> {
         self.certificates().first()
@@ -83,8 +81,8 @@ impl Filter {
         self.connection.alpn_protocol() == Some(FIRST_HAND)
     }
 
-    /// Takes in ciphertext and appends the plaintext that it makes. After an error the connection
-    /// is of no more use; what [`Self::write_to`] still has tells the other side why.
+    /// Decrypts `ciphertext` and appends the result to `plaintext`. After an error the connection is
+    /// unusable, but [`Self::write_to`] can still send the alert.
     pub fn receive(
         &mut self,
         mut ciphertext: &[u8],
@@ -92,7 +90,7 @@ impl Filter {
     ) -> Result<(), rustls::Error> {
         while !ciphertext.is_empty() && !self.ended {
             if self.connection.read_tls(&mut ciphertext).is_err() {
-                // A slice does not fail: it is a handshake that is longer than any may be.
+                // Reading a slice cannot fail, so an oversized handshake message has filled rustls's buffer.
                 return Err(rustls::Error::General("a handshake message is too large".into()));
             }
             self.take_plaintext(plaintext)?;
@@ -100,7 +98,7 @@ impl Filter {
         Ok(())
     }
 
-    /// Appends the plaintext that is here already: a handshake may have read beyond its end.
+    /// Appends buffered plaintext, such as application data that was read together with the handshake.
     pub fn take_plaintext(&mut self, plaintext: &mut Vec<u8>) -> Result<(), rustls::Error> {
         let state = self.connection.process_new_packets()?;
         self.ended = state.peer_has_closed();
@@ -113,7 +111,7 @@ impl Filter {
         Ok(())
     }
 
-    /// Takes as much plaintext as fits into the output; how much that was.
+    /// Encrypts as much plaintext as fits into the output buffer, and returns the number of bytes consumed.
     pub fn send(&mut self, plaintext: &[u8]) -> usize {
         self.connection.writer().write(plaintext).expect("a filter's writer only fills memory")
     }
@@ -124,18 +122,18 @@ impl Filter {
         self.connection.wants_write()
     }
 
-    /// Writes ciphertext once; how much the wire took.
+    /// Makes one write of pending ciphertext, and returns the number of bytes written.
     pub fn write_to(&mut self, wire: &mut dyn Write) -> io::Result<usize> {
         self.connection.write_tls(wire)
     }
 
-    /// Says that no more will be sent. Adds to the output.
+    /// Queues a `close_notify` alert in the output.
     pub fn close(&mut self) {
         self.connection.send_close_notify();
         self.closed = true;
     }
 
-    /// Whether it was told to close.
+    /// Whether `close` has been called.
     #[must_use]
     pub fn is_closed(&self) -> bool {
         self.closed

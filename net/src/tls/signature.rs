@@ -1,4 +1,4 @@
-//! What stands in a certificate about its signature.
+//! Extracts the fields of a certificate that chain verification needs.
 
 use rustls::pki_types::CertificateDer;
 use x509_parser::asn1_rs::Any;
@@ -6,34 +6,35 @@ use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
 
 use super::identity::parse;
 
-/// A certificate in the pieces that a signature is checked with; all in DER, algorithms without their
-/// outer tag.
+/// The certificate fields that are needed to check signatures, in DER. Algorithm identifiers lack their outer
+/// tag and length.
 #[derive(Debug)]
 pub struct Signature {
-    /// Whose certificate it is.
+    /// The subject's distinguished name.
     pub subject: Vec<u8>,
-    /// Who has signed it.
+    /// The issuer's distinguished name.
     pub issuer: Vec<u8>,
-    /// What is signed.
+    /// The signed bytes (`tbsCertificate`).
     pub content: Vec<u8>,
-    /// How.
+    /// The signature algorithm.
     pub algorithm: Vec<u8>,
     /// The signature.
     pub signature: Vec<u8>,
-    /// What kind of key the subject has.
+    /// The algorithm of the subject's public key.
     pub key_algorithm: Vec<u8>,
     /// The subject's public key.
     pub key: Vec<u8>,
-    /// Whether the subject may sign others: it says so, or is too old to say anything.
+    /// Whether the subject may sign certificates: it is marked as a CA or predates X.509 version 3, and its
+    /// key usage does not forbid it.
     pub may_sign: bool,
-    /// Whether it may only sign some names.
+    /// Whether the certificate has name constraints.
     pub is_limited: bool,
-    /// Whether the subject may be a server, and a client.
+    /// Whether the extended key usage allows server and client authentication, in that order.
     pub purposes: (bool, bool),
 }
 
 impl Signature {
-    /// The pieces of a certificate; none if it is none.
+    /// Returns `None` if the certificate cannot be parsed.
     #[must_use]
     pub fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
         let parsed = parse(certificate)?;

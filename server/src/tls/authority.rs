@@ -14,7 +14,7 @@ use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, 
 use super::x509::{self, Certificate, Purpose, refusal};
 use super::{Protocol, files, server_name};
 
-/// What the other side's certificate is held against.
+/// The requirements that the other side's certificate must meet.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Demands {
     pub(super) trusted_ca_file: Option<PathBuf>,
@@ -131,7 +131,8 @@ impl Verifier {
         Self { trust: None, subjects: Vec::new(), algorithms }
     }
 
-    /// The function that rustls has for this parses the certificate by its own, stricter rules.
+    /// Verifies a TLS 1.2 handshake signature. rustls's own function would parse the certificate by stricter
+    /// rules than Go's.
     fn verify_tls12(
         &self,
         message: &[u8],

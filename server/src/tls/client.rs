@@ -1,5 +1,4 @@
-//! What dialing does: the authorities that servers are verified by, and the certificate that is
-//! shown to those who ask.
+//! TLS for outgoing connections: the CAs that verify servers, and the client certificate.
 
 use std::io;
 use std::path::PathBuf;
@@ -20,13 +19,12 @@ use crate::reloading::Reloading;
 /// A client's side of one connection, before its handshake.
 pub type ClientSession = ClientConnection;
 
-/// Whom a client trusts, and what it shows; the default trusts the system's authorities and shows
-/// nothing.
+/// The TLS options of a client. The default trusts the system's CAs and presents no certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClientTlsOptions {
-    /// The authorities of servers (`--cacert`); none are the system's.
+    /// The CAs that verify servers (`--cacert`); `None` uses the system's CAs.
     pub trusted_ca_file: Option<PathBuf>,
-    /// The own chain (`--cert`).
+    /// The client's certificate chain (`--cert`).
     pub cert_file: Option<PathBuf>,
     /// Its key (`--key`).
     pub key_file: Option<PathBuf>,
@@ -34,19 +32,20 @@ pub struct ClientTlsOptions {
     pub insecure_skip_verify: bool,
     /// The name that every server must have instead of its URL's host.
     pub server_name: Option<String>,
-    /// What the authorities have revoked.
+    /// The certificate revocation list (CRL).
     pub crl_file: Option<PathBuf>,
-    /// Common names of which a server must have one; none allows all.
+    /// The server's common name must be one of these. An empty list allows any.
     pub allowed_common_names: Vec<String>,
-    /// Names for one of which a server's certificate must be valid as well; none allows all.
+    /// The server's certificate must also be valid for one of these hosts. An empty list allows any.
     pub allowed_host_names: Vec<String>,
-    /// What may be agreed on.
+    /// The allowed TLS versions and cipher suites.
     pub protocol: Protocol,
-    /// Whoever dials asks for nobody else, and says so: his certificate counts at the gateway too.
+    /// Offers the ALPN protocol `FIRST_HAND`, which declares that the client sends only its own requests. Its
+    /// certificate then also authenticates it at the gRPC gateway.
     pub is_first_hand: bool,
 }
 
-/// The TLS of whoever dials. Its files are read again when they change.
+/// The TLS configuration of outgoing connections. Its files are reloaded when they change.
 #[derive(Clone, Debug)]
 pub struct ClientTls {
     config: Arc<Reloading<ClientConfig>>,
@@ -56,7 +55,7 @@ pub struct ClientTls {
 }
 
 impl ClientTls {
-    /// Reads all files. The error is the user's to read.
+    /// Reads all files. The error is a message for the user.
     pub fn new(options: ClientTlsOptions) -> Result<Self, String> {
         if options.cert_file.is_some() != options.key_file.is_some() {
             let name = |file: &Option<PathBuf>| {
@@ -77,7 +76,7 @@ impl ClientTls {
         Ok(Self { config: Arc::new(config), server_name, crl_file })
     }
 
-    /// How members dial each other.
+    /// The configuration for connections to peers.
     pub fn of_peers(settings: &Settings) -> Result<Self, String> {
         let own = (settings.client_cert_file.clone(), settings.client_key_file.clone());
         let (cert_file, key_file) = match own {
@@ -98,8 +97,8 @@ impl ClientTls {
         })
     }
 
-    /// The same, but every server must have this name whatever its URL says (etcd asks for the
-    /// domain's name of members that were found by DNS).
+    /// Verifies every server against this name instead of its URL's host. etcd requires the domain name in
+    /// the certificates of members found by DNS discovery.
     #[must_use]
     pub fn with_server_name(mut self, name: String) -> Self {
         self.server_name = Some(name);
@@ -111,19 +110,19 @@ impl ClientTls {
         ClientConnection::new(self.config.current(), self.name(host)?).map_err(io::Error::other)
     }
 
-    /// What a session needs that is to carry HTTP/2 with the server of that name or address.
+    /// The configuration and server name for an HTTP/2 connection to `host`.
     pub fn for_http2(&self, host: &str) -> io::Result<(Arc<ClientConfig>, ServerName<'static>)> {
         let mut config = ClientConfig::clone(&self.config.current());
         config.alpn_protocols = vec![b"h2".to_vec()];
         Ok((Arc::new(config), self.name(host)?))
     }
 
-    /// The same allocation until the files change.
+    /// The current configuration. Returns the same `Arc` until the files change.
     pub(crate) fn current(&self) -> Arc<ClientConfig> {
         self.config.current()
     }
 
-    /// Whom the server's certificate must name.
+    /// The name for which the server's certificate must be valid.
     fn name(&self, host: &str) -> io::Result<ServerName<'static>> {
         let name = self.server_name.as_deref().unwrap_or(host);
         ServerName::try_from(name.to_string()).map_err(|_| {

@@ -1,7 +1,7 @@
-//! Which of a member's certificates ends first, for the finding `cert-expiry`.
+//! Finds which of a member's certificates expires first, for the finding `cert-expiry`.
 //!
-//! The files are read by a thread of their own: the loop waits for no disk, and a renewal is noticed
-//! even where no handshake would reload it.
+//! A thread reads the files, so the event loop does not wait for the disk, and a renewal is noticed even if
+//! no handshake reloads it.
 
 use std::io;
 use std::path::PathBuf;
@@ -15,7 +15,8 @@ use crate::threads;
 
 const INTERVAL: Duration = Duration::from_secs(60);
 
-/// Tells the earliest end now and once a minute, until nobody listens. None without certificates.
+/// Sends the earliest expiry now and once a minute, until the receiver is dropped. Returns `None` if there
+/// are no certificates.
 pub(crate) fn watch_expiry(sides: Vec<Settings>) -> io::Result<Option<Receiver<Expiry>>> {
     let Some(mut first) = earliest(&sides) else { return Ok(None) };
     let (sender, receiver) = mpsc::sync_channel(1);
@@ -27,8 +28,8 @@ pub(crate) fn watch_expiry(sides: Vec<Settings>) -> io::Result<Option<Receiver<E
     Ok(Some(receiver))
 }
 
-/// A chain ends with its first certificate to end; a bundle of authorities, in which old ones
-/// linger, with its last.
+/// A chain expires when any of its certificates does. A CA bundle often still contains old CAs, so it expires
+/// only when all of them have.
 fn earliest(sides: &[Settings]) -> Option<Expiry> {
     let of = |file: &Option<PathBuf>, pick: fn(_, _) -> _| {
         let file = file.as_ref()?;

@@ -1,4 +1,4 @@
-//! What TLS files hold. Every error names its file.
+//! Reads certificates, keys and CRLs from files. Every error names its file.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,7 +14,7 @@ use super::x509::Certificate;
 pub(super) const DAMAGED: &str = "a PEM block has a missing section end marker or invalid base64";
 /// The first byte of a DER file.
 const SEQUENCE: u8 = 0x30;
-/// The largest file that is read: a bundle of all the web's authorities has a quarter of a MiB.
+/// The file size limit. For comparison, a bundle of all public CAs is about 256 KiB.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
 fn read(path: &Path) -> Result<Vec<u8>, String> {
@@ -45,7 +45,7 @@ pub(super) fn has_damaged_certificate(path: &Path) -> bool {
     blocks.iter().any(|block| block.label.ends_with("CERTIFICATE") && block.der.is_none())
 }
 
-/// The chain of a PEM file, the own certificate first.
+/// The certificate chain of a PEM file, leaf first.
 pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     labelled(path, &["CERTIFICATE"])
 }

@@ -1,13 +1,12 @@
-//! Certificates: which ones this process shows, and which ones it trusts.
+//! TLS configuration: the certificates that this process presents, and those that it trusts.
 //!
-//! The one idea: a configuration is a value made from files, and made anew when the files change
-//! (`crate::reloading`). Certificates, keys, authorities and revocation lists can
-//! all be replaced under a running member; a file that cannot be used keeps the old value and is
-//! told in the log.
+//! A configuration is built from files, and rebuilt when they change (`crate::reloading`). So certificates,
+//! keys, CAs and CRLs can all be replaced while a member runs. If a new file is unusable, the error is logged
+//! and the previous configuration stays in use.
 //!
 //! ```text
-//! flags -> Settings -> ServerTls   what listeners do      reactor/handshakes.rs drives it
-//!                   -> ClientTls   what dialing does      reactor/dialer.rs, client/
+//! flags -> Settings -> ServerTls   incoming connections   reactor/handshakes.rs drives it
+//!                   -> ClientTls   outgoing connections   reactor/dialer.rs, client/
 //! ```
 //!
 //! An open connection is closed if a new CRL revokes its certificate. It stays open if the certificate

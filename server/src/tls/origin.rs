@@ -1,5 +1,6 @@
-//! Whether a peer comes from where its certificate says: etcd's flag to turn that off is
-//! `--peer-skip-client-san-verification`. Blocks on name servers.
+//! Checks a peer's source address against its certificate's subject alternative names. Blocks on DNS.
+//!
+//! As in etcd, `--peer-skip-client-san-verification` disables the check.
 
 use std::net::{IpAddr, ToSocketAddrs};
 
@@ -7,8 +8,8 @@ use quorra_net::host::Identity;
 
 use crate::dns::{DnsError, Resolver};
 
-/// A certificate with DNS names is taken from an address only if one of the address's names is
-/// among them or below one of the wildcards, or if one of them has the address.
+/// Accepts `address` if its reverse lookup matches a DNS name or wildcard of the certificate, or if one of
+/// those names resolves to it. The caller has already compared the IP addresses.
 pub(crate) fn check(address: IpAddr, names: &Identity) -> Result<(), String> {
     check_with(address, names, || {
         let hosts = std::fs::read("/etc/hosts").unwrap_or_default();

@@ -33,7 +33,7 @@ const BROKEN_SUITES: [&str; 8] = [
     "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256",
 ];
 
-/// A version of TLS that may be asked for.
+/// A TLS version that flags can select.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Version {
     /// TLS 1.2
@@ -43,7 +43,7 @@ pub enum Version {
 }
 
 impl Version {
-    /// Reads a flag's value; empty is none. The error is etcd's.
+    /// Parses a flag's value; an empty one gives `None`. The error message matches etcd's.
     pub fn parse(text: &str) -> Result<Option<Self>, String> {
         match text {
             "" => Ok(None),
@@ -61,7 +61,7 @@ impl Version {
     }
 }
 
-/// What may be agreed on with the other side.
+/// The TLS versions and cipher suites that may be negotiated.
 #[derive(Clone, Debug)]
 pub struct Protocol {
     versions: Vec<&'static SupportedProtocolVersion>,
@@ -87,8 +87,10 @@ impl PartialEq for Protocol {
 impl Eq for Protocol {}
 
 impl Protocol {
-    /// Between these versions, with these suites of TLS 1.2; no suites are all. Those of TLS 1.3
-    /// cannot be chosen in etcd; here they can: if any is named, only the named ones count.
+    /// Allows the versions from `least` to `most`, and the given cipher suites. An empty list allows all.
+    ///
+    /// Unlike in etcd, the list can also restrict TLS 1.3: if it names any TLS 1.3 suites, only those are
+    /// used.
     pub fn new(
         least: Option<Version>,
         most: Option<Version>,
@@ -153,8 +155,8 @@ impl Protocol {
     }
 }
 
-/// Go's (and IANA's) names: those of TLS 1.3 begin with `TLS13` in rustls only. Go has kept two
-/// older names beside the right ones.
+/// Whether `name` is Go's (and IANA's) name for the suite. Only rustls uses the prefix `TLS13`. Go also
+/// accepts the two `POLY1305` suites without the suffix `_SHA256`.
 fn is_named(suite: CipherSuite, name: &str) -> bool {
     let Some(own) = suite.as_str() else { return false };
     let right = own.replacen("TLS13_", "TLS_", 1);

@@ -1,4 +1,4 @@
-//! Why TLS has failed, in words for the log.
+//! Formats TLS errors for the log.
 
 use std::io;
 use std::time::{Duration, UNIX_EPOCH};
@@ -21,7 +21,7 @@ pub(crate) fn shortened(text: &str, bytes_max: usize) -> String {
     format!("{}...{}", &text[..head], &text[tail..])
 }
 
-/// The reason in one line. Where Go's has become a word that operators search for, it is Go's.
+/// Describes the error in one line, using Go's wording where operators are likely to search for it.
 pub(crate) fn reason(error: &Error) -> String {
     let reason = match error {
         Error::NoCertificatesPresented => "tls: client didn't provide a certificate".into(),
@@ -70,7 +70,7 @@ fn of_alert(alert: AlertDescription) -> String {
         AlertDescription::CertificateRevoked => {
             ("revoked certificate", "reports that our certificate is revoked")
         }
-        // Go knows no other alert for a certificate that it does not like.
+        // Go sends "bad certificate" as its general alert for a certificate that it refuses.
         AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
             ("bad certificate", "refused our certificate; its log has the reason")
         }
@@ -79,7 +79,7 @@ fn of_alert(alert: AlertDescription) -> String {
     format!("{name} (the other side {meaning})")
 }
 
-/// The same reason in an error that carried one.
+/// Rewords an I/O error with `reason` if it wraps a rustls error.
 pub(crate) fn readable(error: io::Error) -> io::Error {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
     match inner {

@@ -1,5 +1,5 @@
-//! A certificate that a member signs itself (`--auto-tls`, `--peer-auto-tls`): it keeps listeners
-//! out, not impostors.
+//! Self-signed certificates (`--auto-tls`, `--peer-auto-tls`). They protect against eavesdropping, but not
+//! against impersonation.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -18,9 +18,11 @@ use super::files;
 
 const DAYS_PER_YEAR: i64 = 365;
 
-/// The files of a certificate for these hosts and its key in `directory`. A pair that is there and
-/// still valid is used again. `cert.pem` and `key.pem` may be etcd's, so they are never overwritten:
-/// their replacement gets other names. `years` is how long a new one lasts.
+/// Returns the paths of a certificate and its key in `directory`. Reuses an existing valid pair, or else
+/// creates one for `hosts` that is valid for `years`.
+///
+/// `cert.pem` and `key.pem` may belong to etcd, so they are never overwritten: a replacement gets other
+/// names.
 pub fn self_signed(
     directory: &Path,
     hosts: &[String],

@@ -1,4 +1,4 @@
-//! What listeners do: the own certificate, and what is demanded of those who connect.
+//! TLS for listeners: the server certificate, and the requirements for client certificates.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,16 +19,16 @@ use crate::reloading::Reloading;
 #[derive(Debug)]
 pub struct ServerTls {
     config: Reloading<ServerConfig>,
-    /// Whether the host is told whom certificates name.
+    /// Whether the identity in a client certificate is passed to the host for authentication.
     names_users: bool,
-    /// Whether a certificate that names hosts is taken only from one of them.
+    /// Whether the source address must match the certificate's DNS names or IP addresses, if it has any.
     checks_address: bool,
     /// The CRL that handshakes are checked against.
     pub(crate) crl_file: Option<PathBuf>,
 }
 
 impl ServerTls {
-    /// Reads all files. The error is the operator's to read.
+    /// Reads all files. The error is a message for the operator.
     pub fn new(kind: Listener, settings: &Settings) -> Result<Self, String> {
         settings.check()?;
         let (certificate, key) = settings.pair()?;
@@ -58,7 +58,7 @@ impl ServerTls {
         ServerConnection::new(self.config.current()).map(Filter::new)
     }
 
-    /// What the host is told of a connection whose handshake is over.
+    /// The TLS state and client identity to report to the host after the handshake.
     pub(crate) fn security(&self, filter: &Filter) -> Security {
         let certificate = filter.certificate().filter(|_| self.names_users);
         Security::Tls(certificate.map(|found| Identity {
@@ -67,7 +67,7 @@ impl ServerTls {
         }))
     }
 
-    /// The names that the address of a connection must be held against, if there are any.
+    /// The certificate names that the source address must match; `None` if no check is needed.
     pub(crate) fn names_of_origin(&self, filter: &Filter) -> Option<Identity> {
         let names = filter.certificate().filter(|_| self.checks_address).and_then(identity)?;
         let any = !names.dns_names.is_empty() || !names.addresses.is_empty();

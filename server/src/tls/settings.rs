@@ -1,36 +1,36 @@
-//! What the flags of one side, clients' or peers', say about TLS.
+//! The TLS flags for either client or peer connections.
 
 use std::path::{Path, PathBuf};
 
 use super::Protocol;
 
-/// Where the certificates lie, and what is demanded of the other side.
+/// The paths of the TLS files, and the requirements for the other side's certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
-    /// The own chain, PEM.
+    /// This member's certificate chain, in PEM.
     pub cert_file: Option<PathBuf>,
     /// Its key, PEM.
     pub key_file: Option<PathBuf>,
-    /// What is shown instead when this side dials.
+    /// The certificate that outgoing connections present instead of `cert_file`.
     pub client_cert_file: Option<PathBuf>,
     /// Its key.
     pub client_key_file: Option<PathBuf>,
-    /// The authorities that may have signed the other side's certificate; none are the system's.
+    /// The CAs that verify the other side's certificate; `None` uses the system's CAs.
     pub trusted_ca_file: Option<PathBuf>,
-    /// What those authorities have revoked.
+    /// The certificate revocation list (CRL).
     pub crl_file: Option<PathBuf>,
-    /// Whoever connects must show a certificate, and is who it names.
+    /// Whether incoming connections must present a certificate, which then identifies the user.
     pub client_cert_auth: bool,
-    /// Common names of which the other side must have one; none allows all.
+    /// The other side's common name must be one of these. An empty list allows any.
     pub allowed_common_names: Vec<String>,
-    /// Names for one of which the other side's certificate must be valid; none allows all.
+    /// The other side's certificate must be valid for one of these hosts. An empty list allows any.
     pub allowed_host_names: Vec<String>,
-    /// A certificate that names hosts is taken only from one of them.
+    /// Whether the source address must match the certificate's DNS names or IP addresses, if it has any.
     pub checks_address: bool,
-    /// The own certificate is signed by nobody else, and so are the other members': they are not
-    /// verified when dialing.
+    /// Whether this member's certificate is self-signed. Those of its peers are assumed to be too, so
+    /// outgoing connections do not verify them.
     pub self_signed: bool,
-    /// What may be agreed on.
+    /// The allowed TLS versions and cipher suites.
     pub protocol: Protocol,
 }
 
@@ -41,13 +41,13 @@ impl Settings {
         self.cert_file.is_none() && self.key_file.is_none()
     }
 
-    /// Whether whoever connects must show a certificate. As in etcd, authorities demand one too.
+    /// Whether incoming connections must present a certificate. As in etcd, a trusted CA file implies this.
     #[must_use]
     pub fn demands_certificate(&self) -> bool {
         self.client_cert_auth || self.trusted_ca_file.is_some()
     }
 
-    /// What flags cannot mean together. The texts are etcd's.
+    /// Refuses invalid combinations of flags, with etcd's error messages.
     pub fn check(&self) -> Result<(), String> {
         if !self.allowed_common_names.is_empty() && !self.allowed_host_names.is_empty() {
             return Err(format!(
@@ -67,7 +67,7 @@ impl Settings {
         Ok(())
     }
 
-    /// The files of the own certificate and its key: neither is of any use alone.
+    /// The paths of this member's certificate and key. Fails unless both are set.
     pub(super) fn pair(&self) -> Result<(PathBuf, PathBuf), String> {
         match (&self.cert_file, &self.key_file) {
             (Some(certificate), Some(key)) => Ok((certificate.clone(), key.clone())),

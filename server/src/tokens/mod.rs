@@ -1,11 +1,10 @@
-//! Signed tokens (`--auth-token=jwt,..`): made and read with the operator's keys.
+//! Signs and verifies JWTs (`--auth-token=jwt,..`) with the operator's keys.
 //!
-//! Who has logged in holds a text that says who he is, since when and until when, with a signature that
-//! every member can check: no member has to remember him, and a restart logs nobody out. What is claimed
-//! is etcd's: `username`, `revision` (of users and roles) and `exp`.
+//! Every member can verify a JWT, so members need no session state and a restart logs no user out. The claims
+//! are etcd's: `username`, `revision` (the auth revision) and `exp`.
 //!
-//! A signature takes a processor up to some milliseconds, so a thread of its own makes and checks them.
-//! The keys are read again when their files change.
+//! A signature can take milliseconds of CPU time, so signing and verification run on a separate thread. The
+//! keys are reloaded when their files change.
 
 mod es512;
 mod keys;
@@ -24,13 +23,13 @@ use crate::reloading::Reloading;
 
 const NANOSECONDS: i64 = 1_000_000_000;
 
-/// Makes and reads tokens.
+/// Signs and verifies JWTs.
 pub struct Tokens {
     settings: SignedTokens,
     keys: Reloading<Keys>,
 }
 
-/// What a token of ours says.
+/// The claims of a JWT that this member issues.
 #[derive(Debug, Serialize)]
 struct Claims {
     username: String,
@@ -38,7 +37,7 @@ struct Claims {
     exp: u64,
 }
 
-/// What is read of a token. Others sign some as well: those may have no end, or fractions of seconds.
+/// The claims of a JWT that a client presents. Other issuers may omit `exp` or use fractional seconds.
 #[derive(Debug, Deserialize)]
 struct Shown {
     username: String,
@@ -47,14 +46,14 @@ struct Shown {
 }
 
 struct Keys {
-    /// None where tokens are only read.
+    /// `None` if this member only verifies JWTs.
     signing: Option<EncodingKey>,
     reading: DecodingKey,
 }
 
 impl Tokens {
     /// # Errors
-    /// The keys cannot be read, or are no pair.
+    /// If a key cannot be read, or the public key does not match the private key.
     pub fn new(settings: SignedTokens) -> Result<Self, String> {
         let (algorithm, private, public) =
             (settings.algorithm, settings.private_key.clone(), settings.public_key.clone());
@@ -64,8 +63,8 @@ impl Tokens {
         Ok(Self { settings, keys })
     }
 
-    /// A token for a user who was known at this revision, from `now` on. None if there is no key to
-    /// sign it with.
+    /// Issues a JWT for a user who was authenticated at this auth revision. It expires one TTL after `now`.
+    /// Returns `None` if there is no signing key.
     pub fn sign(&self, username: String, revision: u64, now: WallTime) -> Option<String> {
         let keys = self.keys.current();
         let key = keys.signing.as_ref()?;
@@ -74,10 +73,10 @@ impl Tokens {
         encode_with(self.settings.algorithm, &claims, key)
     }
 
-    /// What a token says, if it was signed with our key and has not expired.
+    /// The claims of a JWT, if its signature is valid and it has not expired.
     pub fn read(&self, token: &str) -> Option<Bearer> {
         let shown = decode_with(self.settings.algorithm, token, &self.keys.current().reading)?;
-        // What is beyond all numbers becomes the last of them.
+        // These casts saturate if a claim is out of range.
         let end = shown.exp.map_or(i64::MAX, |end| (end * NANOSECONDS as f64) as i64);
         let revision = shown.revision as u64;
         Some(Bearer { user: shown.username, revision, end: WallTime(end) })

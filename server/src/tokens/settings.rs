@@ -1,4 +1,4 @@
-//! What `--auth-token` says.
+//! Parses `--auth-token`.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -6,21 +6,21 @@ use std::time::Duration;
 
 use jsonwebtoken::Algorithm;
 
-/// How users who have logged in are known.
+/// The kind of token that a login returns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AuthToken {
-    /// By tokens that members remember.
+    /// Opaque tokens that members keep track of.
     Simple,
-    /// By tokens that are signed.
+    /// JWTs.
     Signed(SignedTokens),
 }
 
-/// How tokens are signed.
+/// The options of `--auth-token=jwt`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SignedTokens {
     /// `sign-method`
     pub algorithm: SignMethod,
-    /// `priv-key`; without one tokens are only read.
+    /// `priv-key`; without it, JWTs can be verified but not issued.
     pub private_key: Option<PathBuf>,
     /// `pub-key`
     pub public_key: Option<PathBuf>,
@@ -46,14 +46,14 @@ impl fmt::Display for SignMethod {
     }
 }
 
-/// What etcd gives a token.
+/// etcd's default lifetime of a JWT.
 const TTL_DEFAULT: Duration = Duration::from_secs(300);
 
 impl AuthToken {
     /// Reads the flag: `simple`, or `jwt` and options separated by commas.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// A message for the operator, if the value is invalid.
     pub fn parse(flag: &str) -> Result<Self, String> {
         let wrong = |what: String| format!("--auth-token: {what}");
         let mut parts = flag.split(',');

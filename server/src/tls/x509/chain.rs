@@ -9,7 +9,7 @@ use super::{Certificate, policies, refusal};
 const CANDIDATES_MAX: usize = 100;
 /// Limits the comparisons of names and policies, over all chains that are tried in one handshake.
 const COMPARISONS_MAX: usize = 250_000;
-/// A comparison of long names counts once more for each so many bytes.
+/// Comparing long names counts as one extra comparison per this many bytes.
 const BYTES_PER_COMPARISON: usize = 256;
 
 /// The role in which a certificate is presented.
@@ -28,7 +28,7 @@ pub(crate) fn verify(
     purpose: Purpose,
     now: i64,
 ) -> Result<(), Error> {
-    // The variant of rustls, unlike a refusal in words, makes the alert say "expired".
+    // `check_usable` checks this too, but only rustls's own error variant sends the "expired" alert.
     leaf.check_validity(now)?;
     leaf.check_usable(now).map_err(refusal)?;
     if trusted.iter().any(|trusted| trusted.der == leaf.der) {
@@ -60,7 +60,7 @@ struct Search<'a> {
     /// How many issuers have been tried.
     candidates: usize,
     comparisons: usize,
-    /// The failure that came after the most valid signatures, and their number.
+    /// The failure of the chain that got furthest, with its number of valid signatures.
     failure: Option<(usize, String)>,
 }
 

@@ -20,7 +20,7 @@ const ANY: &[u8] = &[0x55, 0x1d, 0x20, 0x00];
 #[derive(Debug, Default)]
 pub(super) struct Policies {
     asserted: BTreeSet<Policy>,
-    /// The policies that stand for each of the issuer's below this CA.
+    /// Maps each issuer-domain policy to the subject-domain policies that replace it below this CA.
     mappings: BTreeMap<Policy, BTreeSet<Policy>>,
     /// Each of these is the number of certificates after which the restriction applies.
     require_explicit: Option<u32>,
