@@ -1,21 +1,20 @@
-//! What was told the operator about peers that cannot be reached: the same is told again only after
-//! a while, because attempts go on for as long as it takes.
+//! Suppresses repeated log messages about failed connections, because peers are redialed indefinitely.
 
 use std::collections::BTreeMap;
 
 use quorra_core::time::{Duration, Instant};
 
-/// How long the same reason is not told again.
+/// How long the same error for the same target is suppressed.
 const SILENCE: Duration = Duration::from_secs(30);
-/// Members are few; names of members that have gone need not stay.
+/// The map is cleared at this size, so that entries for former members do not accumulate.
 const TARGETS_MAX: usize = 64;
 
-/// The last reason for each target, and when it was told.
+/// The last logged error for each target, and when it was logged.
 #[derive(Debug, Default)]
 pub(super) struct Complaints(BTreeMap<String, (String, Instant)>);
 
 impl Complaints {
-    /// Whether this reason should be told now.
+    /// Whether this error should be logged now. If so, records it as logged.
     pub(super) fn is_news(&mut self, target: &str, reason: &str, now: Instant) -> bool {
         let told = self.0.get(target);
         if told.is_some_and(|(last, at)| last == reason && now < *at + SILENCE) {

@@ -1,8 +1,7 @@
-//! One connection of the reactor: its socket, and what is known of its readiness.
+//! One connection of the reactor: its socket and its readiness.
 //!
-//! The invariant of edge-triggered polling: the system tells of readiness once, so it is
-//! remembered here until the socket itself denies it (`WouldBlock`, or a read or write that came
-//! back short).
+//! Polling is edge-triggered, so the kernel reports readiness only once. It is remembered here until the
+//! socket returns `WouldBlock`, or a read or write is short.
 
 use std::io::{self, Read, Write};
 
@@ -14,10 +13,10 @@ use quorra_net::tls::{self, Filter};
 
 use super::socket::Socket;
 
-/// What one connection may read in a turn.
+/// The most bytes that one connection reads in a turn.
 const RECEIVED_BYTES_MAX: usize = 64 << 10;
 
-/// What one connection may write in a turn before others are served.
+/// The bytes that one connection may write in a turn before others are served.
 const SENT_BYTES_MAX: usize = 256 << 10;
 
 /// Where a connection is in its life.
@@ -27,12 +26,12 @@ pub(super) enum Phase {
     Open,
     /// The host is done with it: what is left of its output is written, nothing more is read.
     Closing,
-    /// All is written; what still comes is dropped, so that the other side is not cut off from
-    /// the answer that it may not have read yet (RFC 9112, 9.6).
+    /// All output is written. Input is read and discarded, because closing now could reset the connection
+    /// before the other side has read the response (RFC 9112, 9.6).
     Lingering,
 }
 
-/// Room for what is read at once, shared by all connections.
+/// Read buffers, shared by all connections.
 #[derive(Debug)]
 pub(super) struct Buffers {
     wire: Vec<u8>,
@@ -45,29 +44,29 @@ impl Default for Buffers {
     }
 }
 
-/// What came of reading.
+/// The result of a read.
 #[derive(Debug)]
 pub(super) enum Received<'a> {
-    /// These bytes.
+    /// The bytes that were read.
     Bytes(&'a [u8]),
     /// Nothing for now.
     Nothing,
-    /// The other side sends no more.
+    /// The other side has closed its sending direction.
     End,
     /// The connection is broken.
     Broken,
-    /// The other side broke the rules of TLS, or says that this side did.
+    /// A TLS protocol error, or a fatal alert from the other side.
     Refused(rustls::Error),
 }
 
-/// What came of writing.
+/// The result of writing the host's output.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Sent {
-    /// All that the host had.
+    /// All output was written.
     All,
-    /// The socket takes no more for now.
+    /// The socket's send buffer is full.
     Blocked,
-    /// There is more, but it is the turn of others.
+    /// Output remains, but the connection has reached its limit for this turn.
     More,
     /// The connection is broken.
     Broken,
@@ -77,28 +76,28 @@ pub(super) enum Sent {
 #[derive(Debug)]
 pub(super) struct Connection {
     socket: Socket,
-    /// What lies between the wire and the host, if anything does.
+    /// The TLS state; `None` for a plaintext connection.
     filter: Option<Box<Filter>>,
-    /// Who is at the other end, for complaints about its TLS.
+    /// The remote address or URL, for logging TLS errors. Empty without TLS.
     remote: String,
     pub(super) phase: Phase,
-    /// Whether it is served before clients.
+    /// Whether this is a peer connection. Peers are served before clients.
     pub(super) peer: bool,
-    /// Whether it stands in a queue of ready connections.
+    /// Whether the connection is in a ready queue.
     pub(super) queued: bool,
-    /// Whether the host wants nothing from it for now.
+    /// Whether the host has paused reading.
     pub(super) paused: bool,
     /// Whether the host has output for it.
     pub(super) has_output: bool,
-    /// Whether the socket has taken anything since this was asked last.
+    /// Whether any bytes were written since `end_closing` last checked for a stall.
     pub(super) has_moved: bool,
     /// The bytes of the last call of [`Self::send`] that found the socket writable.
     sent: usize,
     readable: bool,
     writable: bool,
-    /// The system said that no more will come: reads go on until they say so as well.
+    /// The poller has reported a read hangup, so reading continues until EOF, even after a short read.
     ending: bool,
-    /// The other side's end was read.
+    /// Whether EOF or a TLS `close_notify` has been read.
     pub(super) ended: bool,
 }
 
@@ -132,7 +131,7 @@ impl Connection {
         })
     }
 
-    /// Remembers what the system tells; false if the connection is broken.
+    /// Records the readiness in a poll event. Returns false if the connection is broken.
     pub(super) fn on_event(&mut self, event: &Event) -> bool {
         self.readable |= event.is_readable();
         self.writable |= event.is_writable();
@@ -143,7 +142,7 @@ impl Connection {
         !event.is_error()
     }
 
-    /// Whether serving it now could get anywhere.
+    /// Whether a read or write could make progress now.
     pub(super) fn is_ready(&self) -> bool {
         self.wants_read() || (self.has_output && self.writable)
     }
@@ -178,7 +177,7 @@ impl Connection {
             match self.socket.read(&mut buffers.wire[..room]) {
                 Ok(0) => {
                     self.ended = true;
-                    // TLS says that it ends: this was cut off, and what is missing is unknown.
+                    // TLS ends with `close_notify`. An EOF without it may have truncated the data.
                     let cut = self.filter.is_some();
                     return if cut { Received::Broken } else { Received::End };
                 }
@@ -197,7 +196,7 @@ impl Connection {
         }
     }
 
-    /// Who is at the other end of a connection with TLS.
+    /// The remote address or URL of a TLS connection.
     pub(super) fn remote(&self) -> &str {
         &self.remote
     }
@@ -206,7 +205,7 @@ impl Connection {
         self.filter.as_deref()
     }
 
-    /// What so many bytes from the wire say.
+    /// Decrypts the `count` bytes just read. Returns them unchanged without TLS, or while lingering.
     fn decrypt<'a>(&mut self, buffers: &'a mut Buffers, count: usize) -> Received<'a> {
         let wire = &buffers.wire[..count];
         let Some(filter) = self.filter.as_mut().filter(|_| self.phase == Phase::Open) else {
@@ -217,7 +216,7 @@ impl Connection {
         self.has_output |= filter.has_output();
         match outcome {
             Err(error) => {
-                // The alert says why; whether it still arrives is the other side's loss.
+                // Sending the TLS alert is best effort.
                 let _unread = filter.write_to(&mut self.socket);
                 Received::Refused(error)
             }
@@ -260,8 +259,8 @@ impl Connection {
         }
     }
 
-    /// Writes the host's output as ciphertext: all of what one record after the other has made,
-    /// before more is taken from the host.
+    /// Encrypts and writes the host's output. Pending ciphertext is flushed before more plaintext is taken,
+    /// so that backpressure reaches the host.
     fn send_encrypted(&mut self, host: &mut impl Machine, id: ConnectionId, now: Now) -> Sent {
         let Some(filter) = &mut self.filter else { return Sent::All };
         self.has_output = true;
@@ -299,14 +298,15 @@ impl Connection {
         }
     }
 
-    /// Tells the other side that all was written; false if nothing more can come from it.
+    /// Shuts down the sending direction. Returns false if no more input can arrive, so lingering is needless.
     pub(super) fn linger(&mut self) -> bool {
         self.phase = Phase::Lingering;
         !self.ended && self.socket.shutdown_write().is_ok()
     }
 }
 
-/// A connection's id is its token: neither is ever reused, so no event finds the wrong one.
+/// A connection's ID is its poll token. IDs are never reused, so a late event cannot reach another
+/// connection.
 pub(super) fn token(id: ConnectionId) -> Token {
     Token(usize::try_from(id.0).expect("fewer connections than addresses"))
 }

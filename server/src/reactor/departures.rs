@@ -1,4 +1,4 @@
-//! How connections go: by the host's wish, after a moment for the other side to read, or broken.
+//! Closes connections, either at the host's request or after an error.
 
 use quorra_core::time::Now;
 use quorra_net::host::{ConnectionId, Machine};
@@ -8,7 +8,7 @@ use super::{CLOSING_STALL, LINGER, Pending, Reactor};
 use crate::tls;
 
 impl<M: Machine> Reactor<M> {
-    /// The host is done with a connection.
+    /// Closes a connection for the host. Unless `at_once` is set, the remaining output is written first.
     pub(super) fn close(&mut self, now: Now, id: ConnectionId, at_once: bool) {
         if at_once {
             self.dialer.forget(id);
@@ -23,7 +23,7 @@ impl<M: Machine> Reactor<M> {
         }
     }
 
-    /// Keeps a connection for a while whose last word was written.
+    /// Keeps a connection open for `LINGER` after its last write, so that the other side can finish reading.
     pub(super) fn linger(&mut self, now: Now, id: ConnectionId) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         if connection.linger() {
@@ -34,7 +34,7 @@ impl<M: Machine> Reactor<M> {
         }
     }
 
-    /// Forgets those that are being closed and whose readers take nothing.
+    /// Drops closing connections that could write nothing for `CLOSING_STALL`.
     pub(super) fn end_closing(&mut self, now: Now) {
         while let Some((_, id)) = self.closing.pop_front_if(|(at, _)| *at <= now.monotonic) {
             let connection = self.connections.get_mut(&id);
@@ -49,7 +49,7 @@ impl<M: Machine> Reactor<M> {
         }
     }
 
-    /// Forgets those that were kept long enough.
+    /// Drops connections whose linger time has elapsed.
     pub(super) fn end_lingering(&mut self, now: Now) {
         while self.lingering.front().is_some_and(|(until, _)| *until <= now.monotonic) {
             if let Some((_, id)) = self.lingering.pop_front() {
@@ -58,8 +58,8 @@ impl<M: Machine> Reactor<M> {
         }
     }
 
-    /// Forgets a connection whose TLS has failed: members learn in this way that another one does
-    /// not take their certificate.
+    /// Logs a TLS error and drops the connection. This is how a member learns that a peer has refused its
+    /// certificate.
     pub(super) fn drop_refused(&mut self, now: Now, id: ConnectionId, error: &rustls::Error) {
         if let Some(connection) = self.connections.get(&id) {
             let (remote, reason) = (connection.remote(), tls::reason(error));
@@ -87,7 +87,7 @@ impl<M: Machine> Reactor<M> {
         revoked.into_iter().for_each(|id| self.drop_broken(id));
     }
 
-    /// Forgets a connection; the host is told next turn unless it was done with it.
+    /// Drops a connection. The host is notified in the next turn, unless the connection was lingering.
     pub(super) fn drop_broken(&mut self, id: ConnectionId) {
         if self.connections.swap_remove(&id).is_some_and(|known| known.phase != Phase::Lingering) {
             self.pending.push(Pending::Broken(id));

@@ -1,8 +1,7 @@
-//! Opens connections to other members, beside the reactor's thread.
+//! Opens connections to peers without blocking the event loop.
 //!
-//! Resolving a name may block for as long as a name server likes, so each attempt has a short-lived
-//! thread of its own; the host asks for one at a time per peer. Names are resolved anew each time:
-//! a member that moved is found again. A TLS handshake is part of an attempt.
+//! DNS resolution can block indefinitely, so each attempt, including its TLS handshake, runs on its own
+//! short-lived thread. Every attempt resolves the name again, so a member whose address has changed is found.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -23,10 +22,10 @@ use crate::threads;
 use crate::tls::{self, ClientTls};
 use crate::urls::{Scheme, Url};
 
-/// An attempt is given up by whoever has asked for it a little later than this.
+/// The longest TCP connect timeout. It is slightly shorter than the host's timeout for the attempt.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(4);
-/// A connection is given up when nothing of what was sent has arrived for so long, in milliseconds: after a
-/// cut in the network the system would try ever more seldom, for a quarter of an hour.
+/// A connection fails if sent data stays unacknowledged for this many milliseconds. Otherwise, after a
+/// network partition, the kernel would retransmit with growing backoff for about 15 minutes.
 const UNACKNOWLEDGED_MS_MAX: u32 = 5_000;
 
 /// A connection that an attempt has opened.
@@ -34,11 +33,11 @@ const UNACKNOWLEDGED_MS_MAX: u32 = 5_000;
 pub(super) struct Dialed {
     pub(super) socket: Socket,
     pub(super) filter: Option<Box<Filter>>,
-    /// What the other side has said already.
+    /// Application data that arrived together with the TLS handshake.
     pub(super) early: Vec<u8>,
 }
 
-/// What came of an attempt at a URL.
+/// The result of an attempt to connect to a URL.
 #[derive(Debug)]
 pub(super) struct Attempt {
     pub(super) id: ConnectionId,
@@ -54,15 +53,15 @@ pub(super) struct Dialer {
     receiver: Receiver<Attempt>,
     waker: Arc<Waker>,
     timeout: Duration,
-    /// Where connections come from; none leaves it to the system.
+    /// The local address to connect from; `None` lets the kernel choose.
     source: Option<IpAddr>,
-    /// None trusts the system's authorities.
+    /// `None` trusts the system's CAs.
     tls: Option<ClientTls>,
 }
 
 impl Dialer {
-    /// A dialer that gives all addresses of a name together, and each handshake, `timeout`, and wakes the
-    /// reactor with each result.
+    /// `timeout` limits connecting, across all addresses of a name, and separately the TLS handshake. `waker`
+    /// wakes the reactor after each attempt.
     pub(super) fn new(
         waker: Arc<Waker>,
         timeout: Duration,
@@ -92,12 +91,12 @@ impl Dialer {
         }
     }
 
-    /// Forgets an attempt; false if there is none of that id.
+    /// Abandons an attempt, so that its result is discarded. Returns false if no attempt has that ID.
     pub(super) fn forget(&mut self, id: ConnectionId) -> bool {
         self.under_way.remove(&id)
     }
 
-    /// The next attempt that is over and was not forgotten.
+    /// The next finished attempt that was not abandoned.
     pub(super) fn next(&mut self) -> Option<Attempt> {
         loop {
             let attempt = self.receiver.try_recv().ok()?;

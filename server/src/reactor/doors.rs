@@ -1,4 +1,4 @@
-//! Everybody who comes in: over listeners for plain text, and from the handshakes.
+//! Collects incoming connections from the plaintext listeners and from the TLS handshake threads.
 
 use std::io;
 
@@ -11,7 +11,7 @@ use super::handshakes::Handshakes;
 use super::listeners::{ACCEPTED_MAX, Listening};
 use super::waiter::{TIMER, Waiter};
 
-/// How long accepting rests when descriptors or memory run out.
+/// How long accepting pauses when file descriptors or memory run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Listeners have this token and those below it; connections count up from zero.
 const FIRST_LISTENER: usize = TIMER.0 - 1;
@@ -19,7 +19,7 @@ const FIRST_LISTENER: usize = TIMER.0 - 1;
 /// All listeners of a reactor.
 #[derive(Debug)]
 pub(super) struct Doors {
-    /// Those without TLS.
+    /// The listeners without TLS.
     listeners: Vec<Listening>,
     handshakes: Handshakes,
     /// No accepting before this time.
@@ -27,7 +27,7 @@ pub(super) struct Doors {
 }
 
 impl Doors {
-    /// Begins to listen; each kind of listener has so many handshakes under way at most.
+    /// Starts accepting. `handshakes_max` limits concurrent TLS handshakes, separately for peers and clients.
     pub(super) fn open(
         listeners: Vec<Listening>,
         handshakes_max: usize,
@@ -42,19 +42,19 @@ impl Doors {
         Ok(Self { listeners, handshakes, accept_after: Instant::default() })
     }
 
-    /// The system says that somebody waits; false if the token is none of a listener's.
+    /// Marks a listener as readable. Returns false if the token does not belong to a listener.
     pub(super) fn on_event(&mut self, token: Token) -> bool {
         let position = FIRST_LISTENER.checked_sub(token.0);
         let listener = position.and_then(|position| self.listeners.get_mut(position));
         listener.map(Listening::on_event).is_some()
     }
 
-    /// When those who wait are accepted, if anybody does.
+    /// The earliest time to accept again; `None` if no plaintext listener is readable.
     pub(super) fn resume_at(&self) -> Option<Instant> {
         self.listeners.iter().any(Listening::is_ready).then_some(self.accept_after)
     }
 
-    /// Those who have come in; so many at most over listeners for plain text.
+    /// Returns all connections from the handshake threads, and up to `most` from the plaintext listeners.
     pub(super) fn newcomers(&mut self, now: Instant, most: usize) -> Vec<Newcomer> {
         let mut newcomers: Vec<_> = std::iter::from_fn(|| self.handshakes.next()).collect();
         if now < self.accept_after {

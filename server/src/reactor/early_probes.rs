@@ -143,7 +143,7 @@ impl Caller {
         let is_open = self.receive().is_some();
         let head = String::from_utf8_lossy(&self.head).into_owned();
         if !head.contains("\r\n\r\n") {
-            // Other members dial the peer port with their own protocol, and must not fill the places.
+            // Peers dial this port with the peer protocol. Drop them, or they would use up `CALLERS_MAX`.
             let may_be_http =
                 self.kind != Listener::Peer || head.len() < 4 || head.starts_with("GET ");
             return is_open && may_be_http && self.since.elapsed() < REQUEST_TIME_MAX;

@@ -1,4 +1,4 @@
-//! Somebody at a TLS listener who has not shown yet who he is.
+//! A guest: a connection on a TLS listener that has not been passed to the reactor yet.
 
 use std::io::{self, Read, Write};
 use std::net::IpAddr;
@@ -11,86 +11,86 @@ use super::listeners::Secure;
 use super::socket::Socket;
 use crate::tls;
 
-/// The first byte of whatever speaks TLS: a handshake record (RFC 8446, 5.1).
+/// The first byte that a TLS client sends: the type of a handshake record (RFC 8446, 5.1).
 const HANDSHAKE_RECORD: u8 = 22;
-/// What Go's server says to a client that speaks plain HTTP.
+/// The response of Go's HTTPS server to a plain HTTP request.
 const PLAIN_ANSWER: &[u8] =
     b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
-/// What somebody who was refused may still say: who talks without end gets no more of the thread.
+/// The most input to discard from a refused connection, so that an endless sender cannot occupy the thread.
 const DROPPED_BYTES_MAX: usize = 256 << 10;
-/// How Go's server knows it.
+/// The prefixes by which Go's server recognizes a plain HTTP request.
 const HTTP_BEGINNINGS: [&[u8]; 5] = [b"GET /", b"HEAD ", b"POST ", b"PUT /", b"OPTIO"];
 
-/// One guest.
+/// A connection during its TLS handshake.
 #[derive(Debug)]
 pub(super) struct Guest {
     pub(super) socket: Socket,
-    /// Which of the porch's listeners took it in.
+    /// The index in `Porch::listeners` of the listener that accepted the connection.
     pub(super) listener: usize,
     pub(super) remote: String,
-    /// When it must be gone from here.
+    /// The deadline at which the connection is dropped.
     pub(super) until: Instant,
     stage: Stage,
     hello_records: tls::HelloRecords,
-    /// It has said enough to be answered.
+    /// Whether the server has produced a response to the `ClientHello`.
     answered: bool,
-    /// What it has said behind its handshake, or, in plain text, at all.
+    /// Application data received so far: after the handshake, or from the start on a plaintext connection.
     early: Vec<u8>,
 }
 
 #[derive(Debug)]
 enum Stage {
-    /// It has said nothing.
+    /// No bytes have arrived yet.
     Silent,
     /// The handshake is under way.
     Shaking(Box<Filter>),
-    /// It is over. Where the guest comes from may still be looked up.
+    /// The handshake is complete. The check of the source address may still be pending.
     Shaken(Box<Filter>),
-    /// It speaks plain text where that is allowed.
+    /// The client uses plaintext, and the listener allows that.
     Plain,
-    /// It was refused: what it says is dropped, as long as it is not much. So much it was.
+    /// The connection was refused. Counts the bytes discarded since, up to `DROPPED_BYTES_MAX`.
     Leaving(usize),
 }
 
-/// A connection that is ready to speak.
+/// An accepted connection that is ready for the reactor.
 #[derive(Debug)]
 pub(super) struct Newcomer {
     pub(super) socket: Socket,
-    /// None if it speaks plain text on a listener that takes both.
+    /// The TLS state; `None` for a plaintext connection.
     pub(super) filter: Option<Box<Filter>>,
     pub(super) listener: Listener,
     pub(super) remote: String,
     pub(super) security: Security,
-    /// What it has said already.
+    /// Application data that has already been read from the socket.
     pub(super) early: Vec<u8>,
 }
 
-/// What came of a step.
+/// The result of advancing a handshake.
 #[derive(Debug)]
 pub(super) enum Progress {
-    /// It is the guest's turn.
+    /// The connection is waiting for its socket, or for the check of its source address.
     Waits,
-    /// The handshake is over.
+    /// The handshake is complete.
     Done,
-    /// It speaks plain text, and may.
+    /// The client uses plaintext, and the listener allows that.
     Plain,
-    /// It was told that it cannot stay, and may read why.
+    /// The connection was refused for this reason. It lingers so that the client can read the error.
     Refused(String),
-    /// It went without a word, as those do who only look whether somebody listens.
+    /// The connection ends without a log message: it sent nothing, like a TCP probe, or was already refused.
     Silent,
-    /// It has gone, or is cut off.
+    /// The connection was closed or failed during the handshake, for this reason.
     Gone(String),
 }
 
 impl Guest {
-    /// Somebody who was just accepted.
+    /// Wraps a connection that was just accepted.
     pub(super) fn new(socket: Socket, listener: usize, remote: String, until: Instant) -> Self {
         let (stage, answered, early) = (Stage::Silent, false, Vec::new());
         let hello_records = tls::HelloRecords::default();
         Self { socket, listener, remote, until, stage, hello_records, answered, early }
     }
 
-    /// Whether it has cost us nothing yet, or was refused: it loses little if it goes.
+    /// Whether evicting the connection wastes no work: the server has not responded yet, or has refused it.
     pub(super) fn is_idle(&self) -> bool {
         !self.answered || self.is_leaving()
     }
@@ -99,12 +99,12 @@ impl Guest {
         matches!(self.stage, Stage::Leaving(_))
     }
 
-    /// Where it comes from, if that is an address.
+    /// The source IP address; `None` for a unix socket.
     pub(super) fn address(&self) -> Option<IpAddr> {
         address(&self.remote)
     }
 
-    /// The names that its address must be held against.
+    /// The certificate names that the source address must match, once the handshake is complete.
     pub(super) fn names_of_origin(&self, secure: &Secure) -> Option<Identity> {
         match &self.stage {
             Stage::Shaken(filter) => secure.tls.names_of_origin(filter),
@@ -112,7 +112,7 @@ impl Guest {
         }
     }
 
-    /// Goes as far as the socket lets it.
+    /// Drives the handshake until it completes, fails, or the socket would block.
     pub(super) fn advance(&mut self, secure: &Secure, buffer: &mut [u8]) -> Progress {
         loop {
             if let Some(progress) = self.speak() {
@@ -133,7 +133,7 @@ impl Guest {
         }
     }
 
-    /// Says what is to be said; none if it is the guest's turn to speak.
+    /// Writes pending handshake output. Returns `None` if the next step is to read.
     fn speak(&mut self) -> Option<Progress> {
         let filter = match &mut self.stage {
             Stage::Shaking(filter) => filter,
@@ -166,7 +166,7 @@ impl Guest {
         }
     }
 
-    /// What these bytes decide; none if it has more to say.
+    /// Processes received bytes. Returns `None` if `advance` should continue.
     fn receive(&mut self, secure: &Secure, bytes: &[u8]) -> Option<Progress> {
         if let Stage::Leaving(dropped) = &mut self.stage {
             *dropped = dropped.saturating_add(bytes.len());
@@ -183,7 +183,7 @@ impl Guest {
         }
         let Stage::Shaking(filter) = &mut self.stage else { return None };
         let error = filter.receive(&self.hello_records.pass(bytes), &mut self.early).err()?;
-        // The alert says why; whether it still arrives is the guest's loss.
+        // Sending the TLS alert is best effort.
         let _unread = flush(filter, &mut self.socket);
         self.leave();
         Some(Progress::Refused(tls::reason(&error)))
@@ -208,11 +208,11 @@ impl Guest {
 
     fn leave(&mut self) {
         self.stage = Stage::Leaving(0);
-        // One that has gone already needs none.
+        // The shutdown fails if the client has already disconnected, which is harmless.
         let _gone = self.socket.shutdown_write();
     }
 
-    /// What the reactor takes over.
+    /// Converts the connection for the reactor to take over.
     pub(super) fn into_newcomer(self, listener: Listener, secure: &Secure) -> Newcomer {
         let filter = match self.stage {
             Stage::Shaken(filter) => Some(filter),
@@ -227,12 +227,12 @@ impl Guest {
     }
 }
 
-/// The address of a remote end as listeners name it; a unix socket has none.
+/// Extracts the IP address from `ip:port`; `None` for a unix socket.
 pub(super) fn address(remote: &str) -> Option<IpAddr> {
     remote.parse::<std::net::SocketAddr>().ok().map(|remote| remote.ip())
 }
 
-/// Writes all the ciphertext that waits.
+/// Writes all pending ciphertext.
 fn flush(filter: &mut Filter, socket: &mut Socket) -> io::Result<()> {
     while filter.has_output() {
         match filter.write_to(socket) {

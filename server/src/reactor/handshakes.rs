@@ -1,21 +1,19 @@
-//! TLS handshakes, on threads of their own: the listeners that speak TLS, and everybody who has
-//! not yet shown who he is.
+//! Accepts connections on TLS listeners, and runs their handshakes outside the event loop.
 //!
-//! A handshake costs the processor as much as a hundred requests, and whoever begins one may never
-//! end it. So the reactor knows nothing of them: a thread for each kind of listener accepts, shakes
-//! hands, and hands over connections that are ready to speak. A storm of clients delays clients;
-//! neither the reactor, with its heartbeats, nor members that reconnect.
+//! A handshake costs as much CPU time as a hundred requests, and a client may never finish it. So one thread
+//! for peer listeners and one for all others run the handshakes, and pass established connections to the
+//! reactor. A flood of clients delays other clients, but not heartbeats or peers that reconnect.
 //!
-//! A connection that says nothing is cheaper to make than to keep, so nobody waits for one: it has
-//! a place only as long as nobody else wants it.
+//! A connection in its handshake is called a guest. An idle guest is cheaper to open than to keep, so it is
+//! the first to be evicted when new connections need its slot.
 //!
 //! # Invariants
-//! - So many guests there are at once, and no more. For a new one the oldest goes that has not said
-//!   enough to be answered, or was refused. If there are few, who comes waits in the system's queue,
-//!   and a handshake that keeps us waiting gives its place to him.
-//! - A handshake is over, one way or the other, in bounded time.
-//! - What is handed over has been verified: its certificate if one was demanded, and for peers that
-//!   it comes from where its certificate says.
+//! - The number of guests is limited. A new one evicts the oldest guest that has not sent a complete
+//!   `ClientHello` or was refused. If there are few of those, new connections wait in the listen backlog
+//!   until a handshake finishes or is evicted for being slow.
+//! - Every handshake completes or fails in bounded time.
+//! - A connection reaches the reactor only after the configured checks of its certificate and, for a peer,
+//!   of its source address.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -36,29 +34,31 @@ use crate::tls::origin;
 
 /// How long a handshake may take.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
-/// How long a handshake that was answered may keep its place while others wait for one.
+/// How long after being accepted a handshake may keep its slot while other connections wait for one.
 const PLACE_TIME_MIN: Duration = Duration::from_secs(1);
-/// Up to this fraction of all places, idle connections keep theirs like handshakes. Every client is idle
-/// between its connection and its ClientHello, and among stalled handshakes it would be the only one.
+/// Idle connections are protected from immediate eviction in up to `1 / PROTECTED_PART` of the slots.
+///
+/// Every client is idle until its `ClientHello` arrives. If stalled handshakes held all other slots, a new
+/// client would otherwise always be the one evicted.
 const PROTECTED_PART: usize = 8;
-/// How long somebody who was refused may take to read why.
+/// How long a refused connection stays open so that the client can read the error.
 const LINGER: Duration = Duration::from_millis(500);
-/// How long accepting rests when descriptors or memory run out.
+/// How long accepting pauses when file descriptors or memory run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Connections that wait for the reactor to take them over; it does in every turn.
+/// The capacity of the queue of established connections. The reactor drains it whenever it is woken.
 const NEWCOMERS_MAX: usize = 64;
-/// Events that are taken from the system at once; the rest wait there.
+/// The most events that one poll returns. The rest stay queued in the kernel.
 const EVENTS_MAX: usize = 256;
 
 const WAKER: Token = Token(usize::MAX);
 /// Listeners have this token and those below it; guests count up from zero.
 const FIRST_LISTENER: usize = usize::MAX - 1;
 
-/// The handshakes' end that the reactor holds.
+/// The reactor's handle to the handshake threads.
 #[derive(Debug)]
 pub(super) struct Handshakes {
     newcomers: Receiver<Newcomer>,
-    /// Ends the threads once they are woken.
+    /// When set, the threads exit at their next wakeup.
     is_closed: Arc<AtomicBool>,
     wakers: Vec<Arc<Waker>>,
 }
@@ -71,8 +71,8 @@ impl Drop for Handshakes {
 }
 
 impl Handshakes {
-    /// Starts a thread for each kind of listener; none for none. Each has so many handshakes under
-    /// way at most, and wakes the reactor with each newcomer.
+    /// Starts one thread for peer listeners and one for the others, where there are any. Each runs at most
+    /// `under_way_max` handshakes, and wakes the reactor for every established connection.
     pub(super) fn start(
         listeners: Vec<Listening>,
         under_way_max: usize,
@@ -93,33 +93,33 @@ impl Handshakes {
         Ok(handshakes)
     }
 
-    /// The next connection to take over. A turn may take all there are: a handshake takes longer
-    /// than taking its connection over.
+    /// The next established connection. A turn can safely drain the queue, because the reactor takes over
+    /// connections faster than handshakes produce them.
     pub(super) fn next(&self) -> Option<Newcomer> {
         self.newcomers.try_recv().ok()
     }
 }
 
-/// The reactor has gone.
+/// The reactor has stopped.
 struct Gone;
 
-/// Whether a guest comes from where its certificate says, or why not.
+/// The result of checking a guest's source address against its certificate.
 type Verdict = (Token, Result<(), String>);
 
-/// One thread's listeners and guests.
+/// The state of one handshake thread: its listeners and its guests.
 struct Porch {
     poll: Poll,
     listeners: Vec<Listening>,
     /// No accepting before this time.
     accept_after: Instant,
     guests: BTreeMap<Token, Guest>,
-    /// Those who have not said enough to be answered, or were refused; the oldest first.
+    /// Guests that have not sent a complete `ClientHello` or were refused, oldest first.
     idle: BTreeSet<Token>,
     next_guest: usize,
     under_way_max: usize,
-    /// Until when each guest may stay.
+    /// The deadline of each guest, earliest first.
     deadlines: BTreeSet<(Instant, Token)>,
-    /// Whether those whose origin was looked up come from there.
+    /// Carries the results of source address checks from their threads.
     origins: (Sender<Verdict>, Receiver<Verdict>),
     waker: Arc<Waker>,
     newcomers: SyncSender<Newcomer>,
@@ -198,13 +198,13 @@ impl Porch {
             None => self.accept_after,
         });
         let first = deadline.into_iter().chain(accept).min()?;
-        // The system counts whole milliseconds, and must not be asked again a little too early.
+        // Poll timeouts are in whole milliseconds. Add one to avoid waking just before the deadline.
         Some(first.saturating_duration_since(now) + Duration::from_millis(1))
             .filter(|_| first > now)
             .or(Some(Duration::ZERO))
     }
 
-    /// When somebody must give way; none while there is room.
+    /// When the first guest may be evicted to free a slot; `None` while there is room.
     fn place_is_free_at(&self) -> Option<Instant> {
         if self.room() > 0 {
             return None;
@@ -212,7 +212,7 @@ impl Porch {
         self.deadlines.first().map(|(at, _)| *at - HANDSHAKE_TIME_MAX + PLACE_TIME_MIN)
     }
 
-    /// How many may come in now; idle ones make room for them, except for the newest.
+    /// How many connections may be accepted now. Slots of idle guests count as free, except protected ones.
     fn room(&self) -> usize {
         let protected = self.under_way_max.div_ceil(PROTECTED_PART);
         self.under_way_max
@@ -253,7 +253,7 @@ impl Porch {
         }
     }
 
-    /// Those who have kept us waiting longest go.
+    /// Evicts the guests that have held a slot for `PLACE_TIME_MIN`, and those that were refused.
     fn make_room(&mut self, now: Instant) {
         let enough = now + HANDSHAKE_TIME_MAX - PLACE_TIME_MIN;
         while let Some((_, token)) = self.deadlines.first().filter(|(at, _)| *at <= enough) {
@@ -277,7 +277,7 @@ impl Porch {
         }
         let until = now + HANDSHAKE_TIME_MAX;
         self.deadlines.insert((until, token));
-        // Whether it has said something shows when it is looked at, which is soon: it can be written to.
+        // A new socket is writable, so `advance` runs soon and determines whether the guest is idle.
         self.guests.insert(token, Guest::new(socket, listener, remote, until));
     }
 
@@ -306,8 +306,8 @@ impl Porch {
         Ok(())
     }
 
-    /// Holds a peer's address against its certificate's names. Asking for names may block, so that
-    /// is done elsewhere.
+    /// Checks a peer's source address against the names in its certificate. DNS lookups can block, so they
+    /// run on another thread.
     fn check_origin(&mut self, token: Token) -> Result<(), Gone> {
         let Some(guest) = self.guests.get(&token) else { return Ok(()) };
         let names = guest.names_of_origin(secure(&self.listeners, guest.listener));
@@ -319,7 +319,7 @@ impl Porch {
         }
         let (sender, waker) = (self.origins.0.clone(), self.waker.clone());
         let check = move || {
-            // Both fail only when the porch is gone.
+            // Both fail only if the handshake thread has exited.
             let _gone = sender.send((token, origin::check(address, &names)));
             let _gone = waker.wake();
         };
@@ -343,7 +343,7 @@ impl Porch {
         Ok(())
     }
 
-    /// Gives a connection to the reactor. Waits for it if it is behind: accepting rests meanwhile.
+    /// Passes a connection to the reactor. Blocks while the queue is full, which also pauses accepting.
     fn hand_over(&mut self, token: Token) -> Result<(), Gone> {
         let Some(mut guest) = self.remove(token) else { return Ok(()) };
         if let Err(error) = self.poll.registry().deregister(guest.socket.source()) {
@@ -367,7 +367,7 @@ impl Porch {
         }
     }
 
-    /// Lets somebody read why he was refused.
+    /// Keeps a refused connection open for `LINGER`, so that the client can read the error.
     fn linger(&mut self, token: Token, now: Instant) {
         let Some(guest) = self.guests.get_mut(&token) else { return };
         self.deadlines.remove(&(guest.until, token));
@@ -382,7 +382,7 @@ impl Porch {
         }
     }
 
-    /// Sends a guest away, and says why unless that was said before.
+    /// Closes a guest's connection, and logs the reason unless the guest was already refused.
     fn dismiss(&mut self, token: Token, reason: &str) {
         if self.guests.get(&token).is_some_and(|guest| !guest.is_leaving()) {
             self.refuse(token, reason);
@@ -402,7 +402,7 @@ impl Porch {
     }
 }
 
-/// The TLS of one of the porch's listeners.
+/// The TLS configuration of the listener at `position`.
 fn secure(listeners: &[Listening], position: usize) -> &Secure {
     listeners[position].secure().expect("only listeners with TLS stand on the porch")
 }

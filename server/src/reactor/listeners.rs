@@ -19,31 +19,31 @@ use super::socket::Socket;
 use crate::tls::{ClientTls, ServerTls};
 use crate::urls::{Scheme, Url};
 
-/// What one listener may accept in a turn before others are served.
+/// The most connections that one listener accepts in a turn before others are served.
 pub(super) const ACCEPTED_MAX: usize = 128;
-/// How many may wait to be accepted; the system allows less, if it likes.
+/// The listen backlog. The kernel may cap it at a lower value.
 const WAITING_MAX: i32 = 4096;
 /// What Go calls the far end of a unix socket, which has no name.
 const UNNAMED: &str = "@";
 
-/// How a reactor and the world find each other.
+/// A reactor's listeners, connection limits and dialing options.
 #[derive(Debug)]
 pub struct Network {
     /// Where to accept connections.
     pub listeners: Vec<Listening>,
-    /// How many TLS handshakes each kind of listener may have under way.
+    /// The limit on concurrent TLS handshakes, applied separately to peers and to clients.
     pub handshakes_max: usize,
-    /// How many connections may be open at once, those that were answered and linger among them.
+    /// The limit on open connections, including those that linger after their last response.
     pub connections_max: usize,
-    /// Bounds connecting to each address of a peer, and each handshake with one.
+    /// The timeout for connecting to a peer, across all its addresses, and separately for the TLS handshake.
     pub dial_timeout: Duration,
     /// The address from which peers are dialed; none leaves it to the system.
     pub dial_source: Option<IpAddr>,
-    /// Whom to trust when a peer's URL asks for TLS; none is the system's authorities.
+    /// The TLS configuration for dialing peers; `None` trusts the system's CAs.
     pub dial_tls: Option<ClientTls>,
 }
 
-/// A listening socket; its readiness is remembered until it is denied.
+/// A listening socket. Polling is edge-triggered, so it stays ready until `accept` returns `WouldBlock`.
 #[derive(Debug)]
 pub struct Listening {
     socket: Server,
@@ -52,19 +52,19 @@ pub struct Listening {
     ready: bool,
 }
 
-/// What a listener with TLS does.
+/// The TLS configuration of a listener.
 #[derive(Debug)]
 pub struct Secure {
     /// Its certificates.
     pub tls: Arc<ServerTls>,
-    /// Whether it takes plain text as well: a first byte tells them apart.
+    /// Whether the listener also accepts plaintext. A connection's first byte shows whether it uses TLS.
     pub takes_plain: bool,
 }
 
 #[derive(Debug)]
 enum Server {
     Tcp(TcpListener),
-    /// With the path that goes when it goes.
+    /// The path is that of the socket file, which is removed on drop.
     Unix(UnixListener, PathBuf),
 }
 
@@ -91,14 +91,14 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         if let Self::Unix(_, path) = self {
-            // A path that somebody has removed already is as good.
+            // The file may already have been removed.
             let _absent = fs::remove_file(path);
         }
     }
 }
 
 impl Listening {
-    /// Listens at a URL. The error is the operator's to read.
+    /// Listens at a URL. The error is a message for the operator.
     pub fn bind(url: &Url, kind: Listener, secure: Option<Secure>) -> Result<Self, String> {
         Self::bind_with(url, kind, secure, false)
     }
@@ -137,19 +137,21 @@ impl Listening {
         registry.register(self.socket.source(), token, Interest::READABLE)
     }
 
-    /// The system says that somebody waits.
+    /// Marks the listener as readable.
     pub(super) fn on_event(&mut self) {
         self.ready = true;
     }
 
-    /// Whether somebody may be waiting.
+    /// Whether connections may be waiting to be accepted.
     pub(super) fn is_ready(&self) -> bool {
         self.ready
     }
 
-    /// Those who wait, so many at most, and where from; the second is the error that came behind
-    /// them, if one did. It keeps the readiness: without descriptors the waiting ones are taken
-    /// later.
+    /// Accepts up to `most` connections. Returns them with their remote addresses, and any error that stopped
+    /// it.
+    ///
+    /// The listener stays ready after an error, such as a lack of file descriptors, so that the remaining
+    /// connections are accepted later.
     pub(super) fn accept(&mut self, most: usize) -> (Vec<(Socket, String)>, Option<io::Error>) {
         let mut accepted = Vec::new();
         while self.ready && accepted.len() < most {
@@ -157,7 +159,7 @@ impl Listening {
                 Ok(connection) => accepted.push(connection),
                 Err(error) => match error.kind() {
                     io::ErrorKind::WouldBlock => self.ready = false,
-                    // The one who waited has gone already.
+                    // These errors do not affect the other pending connections.
                     io::ErrorKind::Interrupted | io::ErrorKind::ConnectionAborted => {}
                     _ => return (accepted, Some(error)),
                 },
@@ -167,7 +169,7 @@ impl Listening {
     }
 }
 
-/// Whoever listens on every address, of IPv4 or IPv6, means both, as far as there are both (as in Go).
+/// As in Go, either wildcard address (`0.0.0.0` or `::`) listens on both IPv4 and IPv6, where available.
 fn bind_tcp(address: SocketAddr, reuse_port: bool) -> io::Result<TcpListener> {
     if !address.ip().is_unspecified() {
         return bind_one(address, reuse_port);
@@ -191,14 +193,13 @@ fn bind_one(address: SocketAddr, reuse_port: bool) -> io::Result<TcpListener> {
     Ok(TcpListener::from_std(socket.into()))
 }
 
-/// Where a connection comes from. One of IPv4 that a listener for both has taken is called by the
-/// address that its certificate names.
+/// Formats a remote address. An IPv4-mapped address from a dual-stack listener is converted to IPv4, so that
+/// it matches the address in a certificate.
 fn name_of(remote: SocketAddr) -> String {
     SocketAddr::new(remote.ip().to_canonical(), remote.port()).to_string()
 }
 
-/// Takes the place of a socket that a dead process has left; one that somebody listens at is not
-/// touched.
+/// Binds a unix socket. Replaces a stale socket file, but not one on which a process still listens.
 fn bind_unix(path: &Path) -> io::Result<Server> {
     let is_socket = fs::symlink_metadata(path).is_ok_and(|found| found.file_type().is_socket());
     if is_socket && UnixStream::connect(path).is_err() {

@@ -1,26 +1,26 @@
-//! The loop measures itself: how long each of its steps takes, and which one was too long.
+//! Measures how long each step of the event loop takes, and logs stalls.
 
 use quorra_core::time::{Duration, Instant};
 use quorra_net::host::{Step, Steps};
 
-/// How often the log is told of slow steps: on a machine that is too busy there are many.
+/// The minimum interval between stall warnings, because an overloaded machine stalls often.
 const TOLD_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A step that takes this long is logged, as a slow apply is in etcd. The metric counts from 5 ms on.
 const WARNING_DURATION: Duration = Duration::from_millis(100);
 
-/// Looks at the clock between steps.
+/// Times the steps of the event loop.
 #[derive(Debug, Default)]
 pub(super) struct Meter {
     pub(super) steps: Steps,
     /// When the last step has ended.
     ended: Instant,
-    /// When the log was told last.
+    /// When the last stall warning was logged.
     told: Option<Instant>,
 }
 
 impl Meter {
-    /// The loop has waited until now.
+    /// Restarts timing after a poll, so that the wait does not count towards the next step.
     pub(super) fn begin(&mut self, now: Instant) {
         self.ended = now;
     }
@@ -30,7 +30,7 @@ impl Meter {
         self.ended
     }
 
-    /// What was done since the last step was this.
+    /// Attributes the time since the previous step to `step`.
     pub(super) fn end(&mut self, step: Step, now: Instant) {
         let took = now.since(self.ended);
         self.ended = now;

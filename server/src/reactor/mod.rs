@@ -1,10 +1,10 @@
-//! The loop that carries bytes between the operating system and a [`Machine`]: a member's host, or
-//! a proxy.
+//! The event loop, which moves bytes between the operating system and a [`Machine`]: a member's host, or a
+//! proxy.
 //!
-//! Each turn waits, gathers what has come in the order of [`quorra_net::turn`], and then performs what
-//! the host wants done.
+//! Each turn (one iteration) polls, delivers inputs in the order that [`quorra_net::turn`] defines, and then
+//! performs the host's actions.
 //!
-//! A connection costs a turn nothing while it is idle: turns visit only what the system named.
+//! Idle connections cost nothing, because a turn visits only connections that are ready.
 
 mod complaints;
 mod connection;
@@ -63,12 +63,12 @@ use supervisor::Stop;
 pub use waiter::Waiter;
 use waiter::{SIGNALS, TIMER, WAKER};
 
-/// Events that are taken from the system at once; the rest wait there.
+/// The most events that one poll returns. The rest stay queued in the kernel.
 const EVENTS_MAX: usize = 1024;
 /// How long a closed connection is kept for the other side to finish reading (as Go's server).
 const LINGER: Duration = Duration::from_millis(500);
-/// How long the socket of a connection that is closed may take nothing of what is left for it. The host
-/// counts that, too, but what was encrypted it takes for written.
+/// How long a closing connection may go without write progress. The host has such a timeout too, but it
+/// counts output as written once that is encrypted, even if it is still buffered.
 const CLOSING_STALL: Duration = Duration::from_secs(60);
 /// How long a member that was asked to stop may take, apart from the last upload of its backup.
 const STOP_TIME_MAX: Duration = Duration::from_secs(1);
@@ -76,17 +76,17 @@ const STOP_TIME_MAX: Duration = Duration::from_secs(1);
 /// How a reactor's run ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// By a signal, with leadership handed over as far as that was possible.
+    /// A requested shutdown, with a leadership transfer if one was possible.
     Gracefully,
-    /// Because the cluster has removed the member.
+    /// The member was removed from the cluster.
     Removed,
-    /// By a second signal.
+    /// A second signal arrived, or a thread of an embedded member panicked.
     Interrupted,
-    /// By the member itself, for this reason.
+    /// The member stopped itself because of this error.
     Failed(String),
 }
 
-/// What happened beside the sockets, for the next turn to tell the host.
+/// An input to deliver to the host in the next turn.
 enum Pending {
     Broken(ConnectionId),
     Job(JobId, JobResult),
@@ -98,9 +98,9 @@ pub struct Reactor<M> {
     waiter: Waiter,
     clock: Clock,
     host: M,
-    /// A proxy has none: it asks for no log.
+    /// `None` for a proxy, which has no WAL.
     disk: Option<Disk>,
-    /// A proxy has none: it asks for no job.
+    /// `None` for a proxy, which starts no jobs.
     workers: Option<Workers>,
     dialer: Dialer,
     doors: Doors,
@@ -110,16 +110,16 @@ pub struct Reactor<M> {
     connections: IdMap<ConnectionId, Connection>,
     connections_max: usize,
     ready: Ready,
-    /// Those that are being closed, in the order in which it is looked whether they have moved.
+    /// Closing connections, ordered by the time of their next check for write progress.
     closing: VecDeque<(Instant, ConnectionId)>,
-    /// In the order of their time.
+    /// Lingering connections, ordered by deadline.
     lingering: VecDeque<(Instant, ConnectionId)>,
     pending: Vec<Pending>,
-    /// Another thread may have something for this turn. Each wakes the loop after it has sent.
+    /// Whether another thread may have sent a result. Each thread wakes the loop after sending.
     woken: bool,
-    /// The system told of a signal that was not taken yet.
+    /// Whether the poller has reported a signal that has not been handled yet.
     signalled: bool,
-    /// Set by the first signal.
+    /// The deadline of a graceful shutdown, once one has been requested.
     stop_before: Option<Instant>,
     buffers: Buffers,
     meter: Meter,
@@ -134,8 +134,8 @@ pub struct Reactor<M> {
 }
 
 impl<M: Machine> Reactor<M> {
-    /// A member that runs as soon as [`Self::run`] is called. `clock` is the one that made the
-    /// host's first `now`.
+    /// Creates a reactor, which starts with [`Self::run`]. `clock` must be the clock that produced the host's
+    /// first `now`.
     pub fn new(
         waiter: Waiter,
         clock: Clock,
@@ -180,30 +180,30 @@ impl<M: Machine> Reactor<M> {
         })
     }
 
-    /// The same, and the host is told how much memory the process takes.
+    /// Makes the reactor report the process's memory usage and limit to the host.
     #[must_use]
     pub fn within(self, memory: Option<Memory>) -> Self {
         Self { memory, ..self }
     }
 
-    /// The same, and the host is told when its certificates end.
+    /// Makes the reactor report the earliest certificate expiry to the host.
     #[must_use]
     pub fn with_expiry(self, expiry: Option<Receiver<Expiry>>) -> Self {
         Self { expiry, ..self }
     }
 
-    /// The same, and the host is told which states are set aside.
+    /// Makes the reactor report the states in `member/set-aside` to the host.
     pub(crate) fn with_set_aside(self, states: Receiver<Vec<SetAsideState>>) -> Self {
         Self { set_aside: Some(states), ..self }
     }
 
-    /// The same, and the host's spans go there.
+    /// Makes the reactor send the host's trace spans to `exporter`.
     #[must_use]
     pub fn with_exporter(self, exporter: Option<Exporter>) -> Self {
         Self { exporter, ..self }
     }
 
-    /// Runs the member to its end.
+    /// Runs the event loop until the member stops.
     pub fn run(mut self) -> io::Result<Ended> {
         let mut events = Events::with_capacity(EVENTS_MAX);
         self.meter.begin(self.clock.monotonic());
@@ -212,8 +212,8 @@ impl<M: Machine> Reactor<M> {
             self.waiter.wait(&mut events, self.meter.ended(), self.deadline())?;
             let now = self.clock.now();
             events.iter().for_each(|event| self.on_event(event));
-            // The waker's event may still wait in the system. What the disk has done must not come
-            // behind a crowd, or behind a timer that would take the disk for stalled.
+            // The waker's event may still be queued in the kernel. Disk completions must not wait behind a
+            // full batch of socket events, or behind a timer that would consider the disk stalled.
             self.woken |=
                 events.iter().count() == EVENTS_MAX || self.host.deadline() <= now.monotonic;
             self.meter.begin(now.monotonic);
@@ -224,7 +224,7 @@ impl<M: Machine> Reactor<M> {
         }
     }
 
-    /// Until when there will be nothing to do unless the system says otherwise.
+    /// When the next turn must run if no event arrives first.
     fn deadline(&self) -> Instant {
         if !self.ready.is_empty() || !self.pending.is_empty() {
             return Instant(0);
@@ -235,7 +235,7 @@ impl<M: Machine> Reactor<M> {
         self.host.deadline().or_earlier(&[accept, closing, linger, self.stop_before])
     }
 
-    /// Remembers what the system named.
+    /// Records a poll event for the coming turn.
     fn on_event(&mut self, event: &Event) {
         match event.token() {
             WAKER => self.woken = true,
@@ -296,7 +296,7 @@ impl<M: Machine> Reactor<M> {
         Ended::Gracefully
     }
 
-    /// Tells the host what the disk, the workers and the dialer have done.
+    /// Delivers results from the disk, worker and dialer threads to the host, and applies a changed CRL.
     fn hear_threads(&mut self, now: Now) {
         for answer in self.disk.iter().flat_map(Disk::completions) {
             self.host.input(
@@ -353,8 +353,8 @@ impl<M: Machine> Reactor<M> {
         }
     }
 
-    /// How many may come in now. Those that linger give way first; one at least comes in, to be told
-    /// that there is no room.
+    /// How many connections may be accepted now. Drops lingering connections to make room. Returns at least
+    /// 1, so that a client over the limit gets an error.
     fn room(&mut self) -> usize {
         while self.connections.len() + ACCEPTED_MAX > self.connections_max
             && let Some((_, id)) = self.lingering.pop_front()
@@ -364,7 +364,7 @@ impl<M: Machine> Reactor<M> {
         self.connections_max.saturating_sub(self.connections.len()).max(1)
     }
 
-    /// Puts a connection into its queue if serving it would get anywhere.
+    /// Adds a connection to its ready queue if a read or write could make progress.
     fn enqueue(&mut self, id: ConnectionId) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         if connection.queued || !connection.is_ready() {
@@ -417,7 +417,8 @@ impl<M: Machine> Reactor<M> {
                     }
                 }
                 Action::Stop(StopReason::Asked) => return Ok(Some(self.stopped(now))),
-                // Not a failure that a service manager should mend by starting again (etcd).
+                // As in etcd, removal is not a failure, so that a service manager does not restart the
+                // member.
                 Action::Stop(reason @ StopReason::Removed) => {
                     log::warn!("{}", operator::reason(reason));
                     return Ok(Some(Ended::Removed));
@@ -448,7 +449,7 @@ impl<M: Machine> Reactor<M> {
         }
     }
 
-    /// Writes what the host has for a connection, as far as the socket takes it.
+    /// Writes the host's output for a connection, until the socket blocks or the turn's limit is reached.
     fn send(&mut self, now: Now, id: ConnectionId) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         if !connection.has_output {

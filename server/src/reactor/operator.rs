@@ -1,4 +1,4 @@
-//! What the operator is told.
+//! Log messages for the operator.
 
 use quorra_core::disk::{DiskFailure, Lane};
 use quorra_core::raft::Notice;
@@ -6,12 +6,12 @@ use quorra_core::replica::StopReason;
 use quorra_net::host::{Level, LogEvent};
 use serde_json::Value;
 
-/// A line of the host's own.
+/// Logs a message from the host.
 pub(super) fn log(level: Level, line: &str) {
     log::log!(level_of(level), "{line}");
 }
 
-/// The same with fields.
+/// Logs a message from the host with structured fields.
 pub(super) fn event(LogEvent { level, message, fields }: &LogEvent) {
     if level_of(*level) > log::max_level() {
         return;
@@ -35,7 +35,7 @@ pub(super) fn event(LogEvent { level, message, fields }: &LogEvent) {
     );
 }
 
-/// A client has set the log's level.
+/// Changes the log level at a client's request.
 pub(super) fn set_log_level(level: Level) {
     log::set_max_level(level_of(level).to_level_filter());
     log::log!(level_of(level), "changed the log level to {}", level_of(level));
@@ -50,7 +50,7 @@ fn level_of(level: Level) -> log::Level {
     }
 }
 
-/// What consensus finds worth telling.
+/// Logs a notice from the replica.
 pub(super) fn notice(notice: Notice) {
     match notice {
         Notice::Role { term, role } => {
@@ -73,7 +73,7 @@ pub(super) fn notice(notice: Notice) {
                  leader"
             );
         }
-        // The member ends, and says why.
+        // The member exits, and reports this as `StopReason::Overruled`.
         Notice::Overruled { .. } => {}
         Notice::Unreadable { file, reason } => {
             log::error!(
@@ -111,19 +111,19 @@ pub(super) fn notice(notice: Notice) {
     }
 }
 
-/// Clients are served from now on.
+/// Logs that the member is ready to serve clients.
 pub(super) fn ready() {
     // Testcontainers and start scripts wait for these lines of etcd.
     log::info!(service = "", status = "SERVING"; "grpc service status changed");
     log::info!("ready to serve client requests");
 }
 
-/// The member goes.
+/// Logs the start of a graceful shutdown.
 pub(super) fn stopping(signal: &str) {
     log::info!(signal; "stopping, and transferring leadership first if this member is the leader");
 }
 
-/// Why the member ends, in one line.
+/// Why the member exits, in one line.
 pub(super) fn reason(reason: StopReason) -> String {
     match reason {
         StopReason::Asked => "a shutdown was requested".into(),

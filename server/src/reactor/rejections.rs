@@ -1,5 +1,4 @@
-//! How much is told of those who were rejected: strangers come as often as they like, and must not
-//! fill the log.
+//! Rate-limits log messages about rejected connections, so that unauthenticated clients cannot flood the log.
 
 use std::time::{Duration, Instant};
 
@@ -7,11 +6,11 @@ use quorra_net::host::Listener;
 
 use crate::tls::{REASON_BYTES_MAX, shortened};
 
-/// Lines in a period; the rest are counted.
+/// The most rejections that are logged per period. The rest are only counted.
 const LINES_MAX: u32 = 20;
 const PERIOD: Duration = Duration::from_secs(10);
 
-/// The lines of this period.
+/// The numbers of logged and suppressed rejections in the current period.
 #[derive(Debug)]
 pub(super) struct Rejections {
     since: Instant,
@@ -20,12 +19,12 @@ pub(super) struct Rejections {
 }
 
 impl Rejections {
-    /// None yet.
+    /// Starts a period at `now`.
     pub(super) fn new(now: Instant) -> Self {
         Self { since: now, told: 0, untold: 0 }
     }
 
-    /// Tells of one more, as far as there is room. The words are etcd's.
+    /// Logs a rejection with etcd's message, unless the period's limit is reached.
     pub(super) fn tell(&mut self, now: Instant, at: Listener, remote: &str, reason: &str) {
         let (tells, untold) = self.count(now);
         if untold > 0 {
@@ -43,7 +42,8 @@ impl Rejections {
         }
     }
 
-    /// Whether one more is told, and how many were not before a period that just began.
+    /// Counts a rejection. Returns whether to log it and, if it starts a new period, how many were suppressed
+    /// in the previous one.
     fn count(&mut self, now: Instant) -> (bool, u32) {
         let mut untold = 0;
         if now.duration_since(self.since) >= PERIOD {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use mio::Waker;
 
-/// How far a member has come.
+/// The lifecycle stage of an embedded member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stage {
     #[default]

@@ -1,4 +1,4 @@
-//! What carries a connection's bytes, without blocking.
+//! Non-blocking TCP and unix sockets.
 
 use std::io::{self, IoSlice, Read, Write};
 use std::net::Shutdown;
@@ -11,25 +11,25 @@ use rustix::net::{RecvFlags, recv, sockopt};
 
 use crate::os;
 
-/// How long a connection is silent before the system asks, and how often it asks then (etcd).
+/// The idle time before the first TCP keepalive probe, and the interval between probes, as in etcd.
 const PROBE_INTERVAL: Duration = Duration::from_secs(30);
-/// How much the system takes beyond what the far end has room for. Left alone it takes megabytes, which no
-/// budget counts and which have to be made first, for each who does not read.
+/// Limits unsent data in the kernel's send buffer. By default, each client that does not read would make the
+/// member produce megabytes of output that no memory budget counts.
 const UNSENT_BYTES_MAX: u32 = 256 << 10;
 
 /// A socket of either kind.
 #[derive(Debug)]
 pub(super) enum Socket {
-    /// TCP, with small segments sent at once.
+    /// A TCP socket with `TCP_NODELAY`.
     Tcp(TcpStream),
     /// A unix socket.
     Unix(UnixStream),
 }
 
 impl Socket {
-    /// Takes a socket over from the accepting or dialing side.
+    /// Sets the socket options of an accepted or dialed connection.
     pub(super) fn tcp(stream: TcpStream) -> Self {
-        // A socket that is already gone refuses; its first read tells.
+        // These calls fail on a connection that is already broken. The first read reports that.
         let _gone = stream
             .set_nodelay(true)
             .and_then(|()| keep_alive(&stream))
@@ -52,8 +52,8 @@ impl Socket {
     }
 }
 
-/// The system finds out whether the far end is still there: a watch may be silent for days, and whoever
-/// vanished without a word would keep his place.
+/// Enables TCP keepalive. A watch can be idle for days, so a client that vanished without closing its
+/// connection would otherwise keep its slot.
 fn keep_alive(stream: &TcpStream) -> io::Result<()> {
     sockopt::set_socket_keepalive(stream, true)?;
     sockopt::set_tcp_keepidle(stream, PROBE_INTERVAL)?;
@@ -69,7 +69,7 @@ impl AsFd for Socket {
     }
 }
 
-// Both ways past the C library, which prepares each such call for its thread to be cancelled.
+// `read` and `write` bypass libc, whose wrappers add thread-cancellation overhead to every call.
 impl Read for Socket {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         Ok(recv(&*self, buffer, RecvFlags::empty())?.0)

@@ -1,8 +1,8 @@
-//! What ends a reactor's wait, sockets aside: other threads, signals, and the time.
+//! The reactor's poll, and its wakeups by other threads, signals and a timer.
 //!
-//! A wait with a timeout has the kernel start a timer and cancel it again, twice for every write. So one
-//! timer stays set, and is moved only to an earlier time: a wait may end before its deadline, and ends
-//! at most [`GRAIN`] after it.
+//! A poll with a timeout makes the kernel start and cancel a timer, twice for every write. Instead, one timer
+//! stays armed and is only ever moved earlier. So a wait may end before its deadline, and ends at most
+//! [`GRAIN`] after it.
 
 use std::io;
 use std::sync::Arc;
@@ -20,21 +20,21 @@ pub(super) const WAKER: Token = Token(usize::MAX);
 pub(super) const SIGNALS: Token = Token(usize::MAX - 1);
 pub(super) const TIMER: Token = Token(usize::MAX - 2);
 
-/// The shortest wait: deadlines that are so close to each other share a turn.
+/// The shortest timer interval, so that deadlines closer together than this share a turn.
 const GRAIN: Duration = Duration::from_millis(1);
 
-/// What a reactor waits with; made before what it drives, because the disk wakes it.
+/// The reactor's poller. It is created before the reactor, because the disk threads need its waker.
 pub struct Waiter {
     pub(super) poll: Poll,
     pub(super) waker: Arc<Waker>,
     pub(super) supervisor: Supervisor,
     timer: PollTimer,
-    /// The deadline that the timer is set for; none once it has ended a wait.
+    /// The deadline for which the timer is armed; `None` once it has fired.
     timer_set: Option<Instant>,
 }
 
 impl Waiter {
-    /// From here on signals are held for the reactor.
+    /// Creates a poller, and starts catching SIGTERM and SIGINT for the reactor.
     pub fn new() -> io::Result<Self> {
         let poll = Poll::new()?;
         let mut signals = Signals::new([SIGTERM, SIGINT])?;
@@ -75,7 +75,7 @@ impl Waiter {
         Ok(())
     }
 
-    /// Ends a wait from another thread.
+    /// Returns a function that wakes the event loop from another thread.
     pub fn wake(&self) -> impl Fn() + Send + Sync + 'static {
         let waker = self.waker.clone();
         move || {
