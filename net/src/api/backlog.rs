@@ -7,6 +7,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use super::grants::Grants;
 use super::kept_revisions::KeptRevisions;
 use super::retries::Retries;
 use crate::machine::ConnectionId;
@@ -19,6 +20,8 @@ pub struct Backlog {
     pub(crate) revisions: RefCell<KeptRevisions>,
     /// Refused calls that their clients are about to repeat.
     pub(crate) retries: RefCell<Retries>,
+    /// `Lock` and `Campaign` calls that have succeeded here.
+    pub(crate) grants: RefCell<Grants>,
 }
 
 /// # Invariants

@@ -8,6 +8,7 @@ mod backlog;
 pub mod discovery;
 pub mod front;
 pub mod gateway;
+mod grants;
 mod health;
 mod kept_revisions;
 mod metrics;
@@ -296,11 +297,6 @@ pub(crate) const STALLED: &str =
 /// The same for a member that is cut off.
 pub(crate) const CUT_OFF: &str =
     "this member is cut off: it cannot reach a leader. Use another member";
-
-/// Whether the other members may be serving writes that this one does not learn of.
-pub(crate) fn is_out_of_touch(replica: &Replica) -> bool {
-    replica.is_stalled() || replica.is_isolated() || replica.is_cut_off()
-}
 
 /// Whether a member has been cut off for longer than a request waits.
 pub(crate) fn is_long_cut_off(replica: &Replica) -> bool {

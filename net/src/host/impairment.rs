@@ -1,6 +1,6 @@
 //! Tells the open calls when this member can no longer serve them, and when it has recovered.
 
-use quorra_core::replica::{self, Failure, Replica, Reply};
+use quorra_core::replica::Replica;
 use quorra_core::time::Now;
 
 use super::Host;
@@ -10,7 +10,6 @@ use crate::clients::Server;
 /// Everything that an open call may react to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Impairment {
-    is_out_of_touch: bool,
     is_impaired: bool,
     is_stalled: bool,
     is_cut_off: bool,
@@ -20,7 +19,6 @@ pub(super) struct Impairment {
 impl Impairment {
     fn of(replica: &Replica) -> Self {
         Self {
-            is_out_of_touch: api::is_out_of_touch(replica),
             is_impaired: replica.is_impaired(),
             is_stalled: replica.is_stalled(),
             is_cut_off: replica.is_cut_off(),
@@ -39,9 +37,6 @@ impl Host {
         }
         // Replies come first: a watch must know of all events before it reports its progress.
         self.drain(now);
-        if present.is_out_of_touch && !before.is_out_of_touch {
-            self.interrupt_cleanups(now);
-        }
         if !present.is_impaired {
             self.backlog.retries.take();
         }
@@ -57,15 +52,6 @@ impl Host {
         for (id, stream) in calls {
             self.tell(now, id, stream, |waiting, view| waiting.call.on_stall(view));
             self.settle(now, id);
-        }
-    }
-
-    /// Cancels the writes of calls that are over. Each call then decides whether a late one is safe.
-    fn interrupt_cleanups(&mut self, now: Now) {
-        for request in Vec::from_iter(self.left.keys().copied()) {
-            self.step(now, replica::Input::Cancel(request));
-            let reply = Reply { header: self.replica.header(), outcome: Err(Failure::Timeout) };
-            self.on_left_reply(now, request, reply);
         }
     }
 }

@@ -217,6 +217,33 @@ fn a_waiting_lock_ends_or_is_given_up_and_its_repetition_keeps_the_key() {
 }
 
 #[test]
+fn a_late_cleanup_deletes_an_abandoned_key_but_not_an_adopted_one() {
+    // The client gives up before and after the member notices that it is cut off.
+    for (tenths, repeats) in [(2, true), (2, false), (35, true), (35, false)] {
+        let (mut s, [leader, lonely, _]) = three();
+        let [holder, waiter, last] = [1, 2, 3].map(|id| session(&mut s, leader, id));
+        s.call::<()>(leader, LOCK, &holder).expect("it is free");
+        let first = s.send(lonely, LOCK, &waiter);
+        s.wait(seconds(1));
+        s.isolate(lonely);
+        s.wait(seconds(tenths) / 10);
+        drop(first);
+        s.wait(seconds(1) / 5);
+        unlock(&mut s, leader, "lock/1");
+        if repeats {
+            s.call::<()>(leader, LOCK, &waiter).expect("it is first in the queue");
+        }
+        s.heal();
+        s.wait(seconds(15));
+        if repeats {
+            s.expect(lonely, "lock/2", "");
+        } else {
+            s.call::<()>(leader, LOCK, &last).expect("the waiter has left the queue");
+        }
+    }
+}
+
+#[test]
 fn a_stalled_member_revokes_the_lease_that_it_granted_for_a_lock() {
     let (mut s, [leader, sick, _]) = three();
     let [holder, last] = [1, 2].map(|id| session(&mut s, leader, id));

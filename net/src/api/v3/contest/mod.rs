@@ -9,9 +9,12 @@
 //! than with the prize takes its key out of the queue; so does one whose client has gone, or everybody
 //! behind it would wait for the lease to end.
 //!
+//! That deletion can arrive late, when a repeated call with the same lease already holds the lock. So a
+//! call deletes only the version of the key that it wrote, and a call that finds its key adopts it by
+//! writing it again. It skips that write if this member granted that version, as no deletion can follow.
+//!
 //! A member that is stalled or cut off ends the calls that wait, but leaves their keys, as a crash would.
-//! A repeated call with the same lease adopts the key without changing it, so a late deletion could take
-//! the lock from its holder. Only a lease that was granted for the call is still revoked.
+//! Their clients repeat them elsewhere. Only a lease that was granted for the call is still revoked.
 //!
 //! Errors of what is asked here travel as code 2 with their usual text, as in etcd.
 
@@ -67,6 +70,8 @@ struct Contender {
     created: i64,
     /// Of the transaction that did.
     header: Header,
+    /// The revision at which this call wrote the key.
+    written: Option<i64>,
     stage: Candidacy,
     /// The replica knows of this call: watches are added to what was asked.
     is_known: bool,
@@ -80,8 +85,8 @@ enum Candidacy {
     Leasing,
     /// The key is being put.
     Entering,
-    /// It was there with another value.
-    Proclaiming(Entered),
+    /// It existed, and is being written again.
+    Adopting(Entered),
     /// It is asked who is in front.
     Looking,
     /// This key is in front, and has not gone before this revision.
@@ -141,6 +146,7 @@ fn begin(
         key: Bytes::new(),
         created: 0,
         header: Header::default(),
+        written: None,
         stage: Candidacy::Leasing,
         is_known: false,
         credential,
@@ -203,35 +209,34 @@ impl Exchange for Contender {
 
     fn on_left(&mut self, reply: Option<Reply>, view: View<'_>) -> Left {
         self.stream.left(view);
-        if !self.has_own_lease && crate::api::is_out_of_touch(view.replica) {
-            return Left::Nothing;
-        }
         let tries = match (&self.stage, reply.map(|reply| reply.outcome)) {
-            (Candidacy::Leasing | Candidacy::Over | Candidacy::Proclaiming(Entered::HadWon), _) => {
+            (Candidacy::Leasing | Candidacy::Over | Candidacy::Adopting(Entered::HadWon), _) => {
                 return Left::Nothing;
             }
-            // Whether the key was put, or was there and has won already, is about to be told.
-            (Candidacy::Entering, None) if !self.has_own_lease => return Left::Hear,
-            (Candidacy::Entering, Some(Ok(Content::V3(Ok(answer))))) => {
-                let (_, entered) = self.entered(answer);
-                if entered == Entered::HadWon {
-                    return Left::Nothing;
-                }
+            // The reply says whether this call has written the key.
+            (Candidacy::Entering | Candidacy::Adopting(_), None) if !self.has_own_lease => {
+                return Left::Hear;
+            }
+            (
+                Candidacy::Entering | Candidacy::Adopting(_),
+                Some(Ok(Content::V3(Ok(Answer::Txn { revision, succeeded: true, .. })))),
+            ) => {
+                self.written = Some(revision);
                 LEAVE_TRIES
             }
-            (Candidacy::Entering, Some(_)) => return Left::Nothing,
             (Candidacy::Leaving(_), Some(Ok(_) | Err(Failure::Stopped))) => return Left::Nothing,
             (Candidacy::Leaving(tries), _) => *tries,
             _ => LEAVE_TRIES,
         };
         let Some(tries) = tries.checked_sub(1) else { return Left::Nothing };
         self.stage = Candidacy::Leaving(tries);
-        let question = match self.has_own_lease {
-            true => replica::Request::Write(command::Body::LeaseRevoke {
+        let question = match self.written {
+            _ if self.has_own_lease => replica::Request::Write(command::Body::LeaseRevoke {
                 lease: LeaseId(self.lease),
                 expired: None,
             }),
-            false => write(queue::leave(&self.key, self.created)),
+            Some(revision) => write(queue::abandon(&self.key, revision)),
+            None => return Left::Nothing,
         };
         // Whatever became of the caller: it only takes back what this call has put.
         Left::Ask(Box::new(rights::by_client(&Credential::Known(Caller::Member), question)))
@@ -257,8 +262,8 @@ impl Contender {
         ask(&self.credential, write(txn), view)
     }
 
-    /// Learns where the key stands; whether it has another value than is wanted.
-    fn entered(&mut self, answer: Answer) -> (bool, Entered) {
+    /// Learns where the key stands. Also returns its mod revision, if it has to be adopted.
+    fn entered(&mut self, answer: Answer, view: View<'_>) -> (Option<i64>, Entered) {
         let Answer::Txn { revision, succeeded, answers } = answer else {
             unreachable!("a transaction is answered by one")
         };
@@ -266,13 +271,18 @@ impl Contender {
             Answer::Range(range) => Some(range),
             _ => None,
         });
-        let mut is_changed = false;
+        let mut found = None;
+        self.written = succeeded.then_some(revision);
         self.created = revision;
         if !succeeded {
             let own = ranges.next().expect("it was asked for the key that is there");
             let own = own.records.first().expect("it is there");
             self.created = own.create_revision();
-            is_changed = self.prize == Prize::Leadership && own.value() != self.value;
+            if self.prize == Prize::Lock {
+                self.value = Bytes::copy_from_slice(own.value());
+            }
+            let is_granted = view.backlog.grants.borrow().contains(own.mod_revision());
+            found = (!is_granted || own.value() != self.value).then_some(own.mod_revision());
         }
         let first = ranges.next().expect("it was asked for the first one");
         let first = first.records.first().map(|record| record.create_revision());
@@ -281,7 +291,7 @@ impl Contender {
             true => Entered::HadWon,
             false => Entered::Waits,
         };
-        (is_changed, entered)
+        (found, entered)
     }
 
     fn go_on(&mut self, answer: Answer, term: u64, view: View<'_>) -> Outcome {
@@ -289,24 +299,26 @@ impl Contender {
         match (&self.stage, answer) {
             (Candidacy::Entering, answer) => {
                 self.header = header;
-                match self.entered(answer) {
-                    (true, entered) => {
-                        self.stage = Candidacy::Proclaiming(entered);
-                        let Self { key, created, value, lease, .. } = self;
-                        let txn = queue::proclaim(key, *created, value, *lease);
+                match self.entered(answer, view) {
+                    (Some(found), entered) => {
+                        self.stage = Candidacy::Adopting(entered);
+                        let txn = queue::adopt(&self.key, found, &self.value, self.lease);
                         ask(&self.credential, write(txn), view)
                     }
-                    (false, Entered::Waits) => self.look(view),
-                    (false, _) => self.win(header, view),
+                    (None, Entered::Waits) => self.look(view),
+                    (None, _) => self.win(header, view),
                 }
             }
-            (Candidacy::Proclaiming(Entered::Waits), Answer::Txn { succeeded: true, .. }) => {
-                self.look(view)
+            (&Candidacy::Adopting(entered), Answer::Txn { succeeded: true, revision, .. }) => {
+                self.written = Some(revision);
+                if entered == Entered::Waits {
+                    self.look(view)
+                } else {
+                    self.win(self.header, view)
+                }
             }
-            (Candidacy::Proclaiming(_), Answer::Txn { succeeded: true, .. }) => {
-                self.win(self.header, view)
-            }
-            (Candidacy::Proclaiming(_), _) => self.fail(single::not_leader(), view),
+            // An earlier call has deleted or written the key meanwhile.
+            (Candidacy::Adopting(_), _) => self.enter(view),
             (Candidacy::Looking, Answer::Range(RangeAnswer { records, revision, .. })) => {
                 match records.first().filter(|_| !(Bug::JumpedQueue.is_planted() && self.is_known))
                 {
@@ -380,6 +392,9 @@ impl Contender {
 
     fn win(&mut self, header: Header, view: View<'_>) -> Outcome {
         self.stage = Candidacy::Over;
+        if let Some(revision) = self.written {
+            view.backlog.grants.borrow_mut().insert(revision);
+        }
         let (format, header, key) = (self.stream.format, header.field(), self.key.clone());
         let body = match self.prize {
             Prize::Lock => format.write(&proto::LockResponse { header, key }),
@@ -400,7 +415,8 @@ impl Contender {
     }
 
     fn fail(&mut self, status: Status, view: View<'_>) -> Outcome {
-        if matches!(self.stage, Candidacy::Entering) && !self.has_own_lease {
+        if matches!(self.stage, Candidacy::Entering | Candidacy::Adopting(_)) && !self.has_own_lease
+        {
             self.stage = Candidacy::Over;
         }
         self.stream.end(Err(errors::without_code(status)), view)

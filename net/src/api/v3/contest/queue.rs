@@ -57,6 +57,16 @@ pub(super) fn leave(key: &Bytes, revision: i64) -> Txn {
     Txn { compares: vec![created(key, revision)], success, failure: Vec::new() }
 }
 
+/// Writes an existing key again, if it still has this mod revision.
+pub(super) fn adopt(key: &Bytes, revision: i64, value: &Bytes, lease: i64) -> Txn {
+    Txn { compares: vec![modified(key, revision)], ..proclaim(key, 0, value, lease) }
+}
+
+/// Removes the key of a call that has ended, unless another call has adopted it since this revision.
+pub(super) fn abandon(key: &Bytes, revision: i64) -> Txn {
+    Txn { compares: vec![modified(key, revision)], ..leave(key, 0) }
+}
+
 /// Without a lease the key keeps what it has.
 fn put(key: &Bytes, value: &Bytes, lease: Option<i64>) -> Op {
     Op::Put(Put {
@@ -65,6 +75,10 @@ fn put(key: &Bytes, value: &Bytes, lease: Option<i64>) -> Op {
         lease: lease.map(|lease| Some(LeaseId(lease))),
         previous: false,
     })
+}
+
+fn modified(key: &Bytes, revision: i64) -> Compare {
+    Compare { target: CompareTarget::Mod(revision), ..created(key, 0) }
 }
 
 fn created(key: &Bytes, revision: i64) -> Compare {

@@ -80,6 +80,6 @@ fn given(key: Bytes) -> Result<Bytes, Status> {
 }
 
 /// Somebody wants to speak for an election that he has not won, or not any more.
-pub(super) fn not_leader() -> Status {
+fn not_leader() -> Status {
     Status::new(Code::Unknown, "election: not leader")
 }
