@@ -48,7 +48,7 @@ impl Pair {
         Self { key, create_revision, mod_revision, version, sub, ..Self::default() }
     }
 
-    /// About what it takes in a command, and the work of applying it.
+    /// Its approximate size in a command, which also measures the work of applying it.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.key.len() + self.value.len() + 64
@@ -71,7 +71,8 @@ impl Pair {
 }
 
 impl Store {
-    /// Whether nothing reads the history in slices, so that its past may be changed.
+    /// Whether no snapshot, compaction or sliced work is using the history, so that older revisions may be
+    /// changed.
     pub(in crate::store) fn is_at_rest(&self) -> bool {
         !(self.is_written_down || self.has_work() || self.is_compacting())
     }
@@ -127,7 +128,8 @@ impl Store {
 
     /// Adds keys to the base, in the order of their revisions.
     pub(in crate::store) fn adopt_base(&mut self, pairs: &[Pair]) -> Result<(), &'static str> {
-        // A snapshot download or a watch would see its past change.
+        // Invalidate pins and kept revisions, or a snapshot download or a watch would see older revisions
+        // change.
         (self.pins, self.identity) = (Pins::default(), Rc::default());
         self.visit(pairs.len());
         pairs.iter().try_for_each(|pair| {
@@ -226,7 +228,7 @@ impl Store {
         Ok(())
     }
 
-    /// Makes these the leases, with these TTLs. Others stay only while they have keys.
+    /// Replaces the set of leases and their TTLs. An unlisted lease is kept only if it has keys.
     pub(in crate::store) fn adopt_leases(&mut self, ttls: &[(LeaseId, u64)]) {
         let leases = &mut self.content.leases;
         let is_unused = |id: &LeaseId| leases.attached_from(*id, &[]).is_none();

@@ -120,7 +120,7 @@ pub(super) struct Arena {
     full: Vec<Block>,
     /// The blocks to empty, the sparsest last.
     sparse: Vec<Block>,
-    /// Emptied blocks that readers keep alive beside the copies, and their size at the last look.
+    /// Emptied blocks that readers still keep alive, and their total size at the last `reclaim`.
     held: Vec<Rc<Usage>>,
     held_bytes: usize,
     /// How many records were moved so far.
@@ -210,7 +210,8 @@ impl Arena {
     }
 
     pub(super) fn can_evict(&self) -> bool {
-        // A few small responses can hold enough blocks for a pause, which must not keep all others.
+        // A few small responses can hold enough blocks to pause relocation. Mostly dead blocks are emptied
+        // even then.
         self.sparse.last().is_some_and(|it| it.dead() > it.live() || !self.waits_for_readers())
     }
 
@@ -248,7 +249,7 @@ impl Arena {
         Some((Record::of_large(old), new))
     }
 
-    /// Drops the bookkeeping of one block. Whether none was left.
+    /// Drops the bookkeeping of one block. Returns true if there was none left.
     pub(super) fn dismantle(&mut self) -> bool {
         self.full.pop().or_else(|| self.sparse.pop()).is_none()
     }

@@ -1,10 +1,10 @@
-//! Answers with holes: the parts of an answer that are still being worked out.
+//! Assembles responses whose parts are computed later, in slices. A missing part is a *hole*.
 
 use alloc::vec::Vec;
 
 use super::Answer;
 
-/// Where a part belongs in an answer: its place in each list from the outermost on.
+/// The path to a part of a response: its index in each nested transaction, outermost first.
 pub(super) type Hole = Vec<usize>;
 
 /// An answer of which some parts are missing.
@@ -20,7 +20,7 @@ impl Assembly {
         Self { answer, holes }
     }
 
-    /// Fills a hole. The whole answer, if it was the last one.
+    /// Fills a hole. Returns the complete response if that was the last one.
     pub(super) fn fill(&mut self, hole: &[usize], part: Answer) -> Option<Answer> {
         let mut place = &mut self.answer;
         for step in hole {
@@ -47,18 +47,18 @@ pub(super) struct Builder {
 }
 
 impl Builder {
-    /// A transaction's answers begin.
+    /// Opens the response of a transaction, which may be nested.
     pub(super) fn begin(&mut self, succeeded: bool) {
         self.open.push((succeeded, Vec::new()));
     }
 
-    /// They end.
+    /// Closes the response of the innermost open transaction.
     pub(super) fn end(&mut self, revision: i64) {
         let (succeeded, answers) = self.open.pop().expect("what ends has begun");
         self.add(Answer::Txn { revision, succeeded, answers });
     }
 
-    /// The next answer.
+    /// Appends the response of the next step.
     pub(super) fn add(&mut self, answer: Answer) {
         match self.open.last_mut() {
             Some((_, answers)) => answers.push(answer),

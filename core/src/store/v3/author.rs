@@ -1,7 +1,8 @@
-//! Who has changed what, and when.
+//! The author and time of each change.
 //!
-//! Each version and each removal has the time of its entry and the number of its author. Names are kept
-//! once: a number never changes its meaning. Neither is part of any hash: etcd's files do not tell them.
+//! Each version and each removal stores the timestamp of its log entry and the number of its author. Names
+//! are interned, and a number is never reassigned. Neither time nor author is part of any hash, because
+//! etcd's files do not record them.
 
 use alloc::collections::BTreeMap;
 use alloc::rc::Rc;
@@ -10,24 +11,24 @@ use alloc::vec::Vec;
 use crate::codec::{DecodeError, Reader, Write};
 use crate::time::WallTime;
 
-/// Bytes that all names may have together, each with what keeping it costs.
+/// The limit on the total size of all names, including their overhead.
 const NAMES_BYTES_MAX: usize = 1 << 20;
 const NAME_OVERHEAD_BYTES: usize = 64;
-/// Longer ones are not kept.
+/// A longer name is recorded as `Author::OTHER`.
 const NAME_BYTES_MAX: usize = 256;
 /// The number of the first name.
 const FIRST: usize = 2;
 
-/// Somebody, by his number among the [`Authors`].
+/// The author of a change, as a number in [`Authors`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Author(pub(in crate::store) u16);
 
 impl Author {
-    /// Who did not say who he is.
+    /// An unauthenticated client.
     pub const NOBODY: Self = Self(0);
-    /// The cluster, on its own behalf: a lease has ended.
+    /// The cluster itself, as when a lease expires.
     pub const CLUSTER: Self = Self(1);
-    /// Somebody whose name was one too many, or too long.
+    /// A user whose name was too long, or did not fit in the table.
     pub const OTHER: Self = Self(u16::MAX);
 }
 
@@ -36,11 +37,11 @@ impl Author {
 pub struct Authorship {
     /// In whole milliseconds.
     pub time: WallTime,
-    /// See there.
+    /// The author of the change.
     pub author: Author,
 }
 
-/// Everybody who has ever changed something.
+/// The interned names of all users who have made a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Authors {
     names: Vec<Rc<str>>,
@@ -49,13 +50,13 @@ pub struct Authors {
 }
 
 impl Authors {
-    /// Who has this name, if he has changed something before.
+    /// The number of a name, if it is in the table.
     #[must_use]
     pub fn find(&self, name: &str) -> Option<Author> {
         self.numbers.get(name).copied()
     }
 
-    /// The same; if he has not, he gets a number.
+    /// The number of a name, which is added if it is new. Returns `Author::OTHER` if it does not fit.
     pub fn add(&mut self, name: &str) -> Author {
         if let Some(known) = self.find(name) {
             return known;
@@ -80,7 +81,7 @@ impl Authors {
         self.names.get(place).map(|name| &**name)
     }
 
-    /// Whether nobody has a number.
+    /// Whether the table has no names.
     pub(in crate::store) fn is_empty(&self) -> bool {
         self.names.is_empty()
     }

@@ -1,12 +1,11 @@
-//! A list that grows without ever moving what it holds.
+//! A list in fixed-size blocks, which grows without copying all its entries.
 //!
-//! A vector that doubles copies everything in one go: for a million entries that is a pause of many
-//! milliseconds. Here entries lie in blocks of a fixed size, so that adding one costs no more than
-//! a block.
+//! A vector that doubles copies everything at once, which for a million entries is a stall of many
+//! milliseconds. Here a push copies at most one block.
 //!
-//! Letting go of a million entries takes as long. So blocks are shared: whoever keeps a handle to
-//! each block of a list decides when its entries are dropped (see [`super::Store::work`]), and the
-//! list itself goes quickly, wherever that happens.
+//! Dropping a million entries takes just as long, so blocks are reference-counted. The store can keep a
+//! handle to each block and free them gradually (see [`super::Store::work`]). Dropping the list itself is
+//! then cheap, wherever that happens.
 
 use alloc::rc::Rc;
 use alloc::vec::{self, Vec};
@@ -23,7 +22,7 @@ const BLOCK_ENTRIES: usize = if cfg!(test) { 4 } else { 4_096 };
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Blocks<T> {
     full: Vec<Rc<Vec<T>>>,
-    /// What comes behind them. A short list is nothing else.
+    /// The entries after the full blocks. A short list has only these.
     open: Vec<T>,
 }
 
@@ -99,7 +98,8 @@ impl<T> Blocks<T> {
         })
     }
 
-    /// Drops the last one; of a block that is shared, the handle. Whether there was one.
+    /// Drops the last entry, and the handles of any shared blocks that this exposes. Returns whether there
+    /// was an entry.
     pub(super) fn pop(&mut self) -> bool {
         let was_there = self.open.pop().is_some();
         while self.open.is_empty()
@@ -115,7 +115,7 @@ impl<T> Blocks<T> {
         &self.full
     }
 
-    /// Gives back what memory was taken in advance.
+    /// Frees unused capacity.
     pub(super) fn shrink_to_fit(&mut self) {
         self.open.shrink_to_fit();
     }

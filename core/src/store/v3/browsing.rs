@@ -1,8 +1,8 @@
-//! The store as people look through it: one level of names at a time, the past of a key, who has changed
-//! what and when.
+//! Queries for browsing the store: one level of key names at a time, the history of a key, and the authors
+//! and times of changes.
 //!
-//! Nothing is gathered beforehand: each row is found by its place in the key index or the history,
-//! however much lies between. Each call visits as many keys as it is allowed, and tells where to go on.
+//! Nothing is precomputed: each row is found by a seek in the key index or the history. Each call has a
+//! budget of keys to visit, and returns the position from which to continue.
 
 use alloc::vec::Vec;
 
@@ -14,17 +14,17 @@ use super::history::Slot;
 use super::{Authorship, Change, Error, Interval, Record, Revision, Store, evaluation};
 use crate::time::WallTime;
 
-/// Bytes of a value that take as long to look through as a key to find.
+/// Scanning this many bytes takes about as long as looking up one key.
 const BYTES_OF_A_VISIT: usize = 64;
-/// A page ends with the row that makes its keys so long, in bytes.
+/// A page ends once its keys total this many bytes.
 const PAGE_BYTES: usize = 256 << 10;
 
-/// Something that has a name.
+/// One row of a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Row {
-    /// A key, and what has become of it since.
+    /// A key as of the listed revision, and whether it has changed since.
     Key(Record, Since),
-    /// Whatever begins with this; it ends with the delimiter.
+    /// A common prefix of keys, which ends with the delimiter.
     Folder(Bytes),
 }
 
@@ -39,16 +39,16 @@ pub enum Since {
     Deleted,
 }
 
-/// Some rows, and the key to go on from, unless that is all.
+/// One page of results.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page<T> {
-    /// In order.
+    /// The rows, in key order.
     pub rows: Vec<T>,
-    /// See there.
+    /// The key from which to continue. `None` on the last page.
     pub next: Option<Bytes>,
 }
 
-/// What a key was, or that it was deleted.
+/// One entry in the history of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Version {
     /// It was put.
@@ -58,12 +58,14 @@ pub enum Version {
 }
 
 impl Store {
-    /// What lies directly below a prefix, from the key `from` on, as it was at a revision (or is, for
-    /// zero): at most `limit` rows. A folder's name ends with the first `delimiter` that begins behind
-    /// the name's first byte. The key to go on from begins with the prefix.
+    /// Lists up to `limit` direct children of a prefix, starting at the key `from`. A `revision` of zero
+    /// means the current one.
+    ///
+    /// A folder's name ends with the first `delimiter` that begins after the name's first byte. The
+    /// continuation key always begins with the prefix.
     ///
     /// # Errors
-    /// When the revision is no more, or not yet, to be read.
+    /// When the revision is compacted or in the future.
     pub fn children(
         &self,
         (prefix, from): (&Bytes, &Bytes),
@@ -75,7 +77,7 @@ impl Store {
         let at = self.readable(revision)?;
         let (finder, is_present) = (Finder::new(delimiter), at == self.content.history.newest());
         let (mut rows, mut next, mut bytes) = (Vec::new(), prefix.max(from).clone(), 0);
-        // Keys follow each other in the index; behind a folder the place is looked for anew.
+        // Keys are read sequentially. After a folder, the loop seeks past its contents.
         'place: while rows.len() < limit && bytes < PAGE_BYTES {
             let Some(rest) = from_within(&next, prefix) else {
                 return Ok(Page { rows, next: None });
@@ -89,7 +91,7 @@ impl Store {
                     *visits -= 1;
                     continue;
                 };
-                // The prefix is not told, but compared and copied for each row.
+                // The prefix is not sent, but it counts, because it is compared and copied for each row.
                 bytes += key.len();
                 *visits = visits.saturating_sub(1 + key.len() / BYTES_OF_A_VISIT);
                 if let Some(end) = key.get(prefix.len() + 1..).and_then(|rest| finder.find(rest)) {
@@ -121,8 +123,8 @@ impl Store {
         }
     }
 
-    /// Keys with a text in their names behind the prefix, or in their values: at most `limit`, from the
-    /// key `from` on.
+    /// Finds up to `limit` keys, starting at `from`, that contain `text` in their name after the prefix or,
+    /// with `in_values`, in their value.
     pub fn find_text(
         &self,
         (prefix, from): (&Bytes, &Bytes),
@@ -157,8 +159,8 @@ impl Store {
         Page { rows, next: None }
     }
 
-    /// What is kept of a key's past, the newest first, from before that revision on (zero: from now on).
-    /// Whether there is more.
+    /// Up to `limit` versions of a key that are older than revision `before`, newest first, and whether there
+    /// are more. Zero starts at the newest version.
     #[must_use]
     pub fn past(&self, key: &[u8], before: i64, limit: usize) -> (Vec<Version>, bool) {
         let mut found = Vec::new();
@@ -183,9 +185,11 @@ impl Store {
         (found, false)
     }
 
-    /// Calls `tell` for the changes of an interval between two revisions, both included, until it wants no
-    /// more or the visits are used up. `told` changes of the first revision are passed over. Where to go
-    /// on is told in the same way, unless that is all.
+    /// Calls `tell` for each change of an interval in the revisions `from..=to`, until it returns false or
+    /// `visits` runs out.
+    ///
+    /// The first `told` changes of revision `from` are skipped. Returns the `(from, told)` with which to
+    /// continue, or `None` at the end.
     pub fn tell_changes(
         &self,
         interval: &Interval,
@@ -222,12 +226,12 @@ impl Store {
         None
     }
 
-    /// The newest revision that was made up to then; none if that was compacted.
+    /// The newest revision made at or before `time`. `None` if that revision is compacted.
     #[must_use]
     pub fn revision_at(&self, time: WallTime) -> Option<i64> {
         let is_later = |revision| self.authorship(revision).is_some_and(|made| made.time > time);
         let (mut low, mut high) = (self.compact_revision().max(1), self.revision());
-        // What is left of the oldest revision need not tell when it was made.
+        // Compaction may have removed every timestamp of the oldest revision.
         let is_oldest_known = self.authorship(low).is_some_and(|made| made.time <= time);
         if low > 1 && !is_oldest_known && (low == high || is_later(low + 1)) {
             return None;
@@ -253,7 +257,7 @@ impl Store {
     }
 }
 
-/// What begins with the prefix, from a key on; none if nothing can.
+/// The interval of keys with this prefix, starting at `from`. `None` if it is empty.
 fn from_within(from: &Bytes, prefix: &[u8]) -> Option<Interval> {
     match Interval::behind_prefix(prefix) {
         Some(end) if *from < end => Some(Interval::Between(from.clone(), end)),
@@ -262,7 +266,7 @@ fn from_within(from: &Bytes, prefix: &[u8]) -> Option<Interval> {
     }
 }
 
-/// The least key behind this one.
+/// The smallest key greater than `key`.
 fn behind(key: &[u8]) -> Bytes {
     [key, &[0]].concat().into()
 }

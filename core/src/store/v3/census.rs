@@ -1,7 +1,8 @@
-//! Which places of a history are taken: what must be known of its changes to tell whether they make
-//! one, without keeping them.
+//! Records which revisions and sub-revisions have a change, to verify that a checkpoint holds a valid history
+//! without loading it.
 //!
-//! Nearly every change is the first of its revision and a put: that is a bit. The others are listed.
+//! Nearly every change is a put and the first of its revision, and takes one bit in a bitmap. The others go
+//! into a map.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -45,14 +46,14 @@ pub(in crate::store) struct Census {
 }
 
 impl Census {
-    /// Of a store that was compacted to this revision.
+    /// Creates an empty census for a store that was compacted to this revision.
     pub(super) fn new(compact_revision: i64) -> Self {
         let (pages, others) = (BTreeMap::new(), BTreeMap::new());
         // The first revision is that of an empty store.
         Self { compact_revision: compact_revision.max(1), pages, others, revisions: 0 }
     }
 
-    /// There is a change at this place. Tombstones of one removal share theirs.
+    /// Records a change, and fails if its place is taken. The tombstones of one removal share a place.
     pub(super) fn count(
         &mut self,
         place: Revision,
@@ -84,7 +85,7 @@ impl Census {
         Ok(())
     }
 
-    /// Forgets up to so many places. Whether none is left.
+    /// Frees up to `places` entries. Returns whether none is left.
     pub(in crate::store) fn dismantle(&mut self, places: usize) -> bool {
         let mut places = 0..places;
         places.all(|_| self.others.pop_first().is_some() || self.pages.pop_first().is_some());

@@ -1,8 +1,8 @@
-//! The history as a watcher reads it: revision by revision, as many as he has time for.
+//! Reads the history for watchers, revision by revision, within a budget.
 //!
-//! A watcher is a cursor: an interval and the next revision that he has not seen. A single key's
-//! changes are found in the key index, however long ago they were; those of a range by a walk over
-//! the history. He is shown a revision once it is complete, and all before it.
+//! A watcher is a cursor: an interval, and the next revision that it has not seen. The changes of a single
+//! key are found through the key index, however old they are. Those of a range are found by scanning the
+//! history. A revision is visible to watchers once it and all earlier ones are complete.
 
 use core::ops::Range;
 
@@ -11,16 +11,16 @@ use super::history::Slot;
 use super::key_index::contains;
 use super::{Authorship, Blocks, Interval, Record, Revision, Store};
 
-/// The changes that [`Store::first_unread`] looks at before it searches, and in its search.
+/// The most changes that [`Store::first_unread`] examines in its quick check and, below, in its search.
 const QUICK_SLOTS_MAX: usize = 4;
 const HIT_VISITS_MAX: usize = 64;
 
 /// What happened to one key.
 #[derive(Clone, Copy, Debug)]
 pub struct Change<'a> {
-    /// When.
+    /// The revision of the change.
     pub revision: i64,
-    /// The version that was put, or the one that a removal has ended.
+    /// The version that was put or deleted.
     pub record: &'a Record,
     /// Whether the key was removed.
     pub is_removal: bool,
@@ -38,22 +38,22 @@ pub struct Filter {
 /// How far a search for changes has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reached {
-    /// This revision changes something, and none before it.
+    /// The first revision with a matching change.
     Change(i64),
-    /// There is nothing below this revision.
+    /// No change matches before this revision, where the search can resume.
     Nothing(i64),
 }
 
 impl Store {
-    /// The newest revision that watchers may read. It is complete, and so are all before it; whoever
-    /// has read so far hears of the next one that concerns him.
+    /// The newest revision that watchers may read. It and all earlier ones are complete. A watcher that has
+    /// read this far is notified of its next change.
     #[must_use]
     pub fn shown_revision(&self) -> i64 {
         self.content.watches.shown()
     }
 
-    /// Whether a watcher may go on from a revision: it can be read, or was compacted a moment ago and
-    /// nothing has gone yet. So whoever is up to date hears of what is changed and compacted at once.
+    /// Whether a watcher may continue from a revision: it is not compacted, or the compaction has freed
+    /// nothing yet. An up-to-date watcher thus gets a change even if it is compacted at once.
     #[must_use]
     pub fn is_whole_from(&self, revision: i64) -> bool {
         let Content { compaction, compact_revision, .. } = &self.content;
@@ -61,8 +61,8 @@ impl Store {
             || !(compaction.is_under_way() || compaction.is_done(revision))
     }
 
-    /// Looks for the first revision from `from` on, up to the one that is shown, that changes a key
-    /// of the interval. At most `visits` changes are looked at, which are taken off.
+    /// Finds the first revision from `from` up to `shown_revision` that changes a key of the interval. The
+    /// changes examined are deducted from the budget `visits`.
     #[must_use]
     pub fn next_change(&self, interval: &Interval, from: i64, visits: &mut usize) -> Reached {
         let shown = self.shown_revision();
@@ -125,14 +125,14 @@ impl Store {
         self.filtered_changes(interval, Filter::default(), revision, told)
     }
 
-    /// How many puts and removals a revision is made of. Whoever reads it looks at each.
+    /// The number of puts and removals in a revision, which is the cost of reading it.
     #[must_use]
     pub fn operations_of(&self, revision: i64) -> usize {
         self.content.history.slots_of(revision).count()
     }
 
-    /// [`Self::changes`] as if those that are not wanted had not happened. A removal is passed over at
-    /// once, however many keys it has ended.
+    /// Like [`Self::changes`], but filtered changes are omitted, and do not count towards `told`. A filtered
+    /// removal is skipped in constant time.
     pub fn filtered_changes<'a>(
         &'a self,
         interval: &'a Interval,
@@ -149,7 +149,8 @@ impl Store {
         self.authorships(revision).next()
     }
 
-    /// The same for each of its operations. They differ only if a live import has copied it in parts.
+    /// The time and author of each operation of a revision. They differ only if a live import has copied it
+    /// in parts.
     pub(crate) fn authorships(&self, revision: i64) -> impl Iterator<Item = Authorship> {
         self.content.history.slots_of(revision).filter_map(|slot| match slot {
             Slot::Put(record) => (!record.is_forgotten()).then(|| record.authorship()),
@@ -157,7 +158,7 @@ impl Store {
         })
     }
 
-    /// The version of the key before a change; none if there was none, or if it can be read no more.
+    /// The version of the key before a change. `None` if there was none, or if it is compacted.
     #[must_use]
     pub fn previous(&self, change: Change<'_>) -> Option<Record> {
         let before = change.revision - 1;
@@ -211,7 +212,7 @@ pub(super) fn previous_of<'a>(
     change: Change<'_>,
     find: impl FnOnce(&[u8]) -> Option<&'a Record>,
 ) -> Option<Record> {
-    // What a transaction has put and removed again was never there before it.
+    // A version that one transaction both put and deleted is not the previous version.
     if change.is_removal && change.record.mod_revision() < change.revision {
         return Some(change.record.clone());
     }
@@ -228,7 +229,7 @@ fn has_change(slot: &Slot, interval: &Interval) -> bool {
     }
 }
 
-/// Which of the versions that a removal has ended lie in an interval; they are sorted by key.
+/// The positions of a removal's deleted versions, which are sorted by key, that lie in an interval.
 fn within(ended: &Blocks<Record>, interval: &Interval) -> Range<usize> {
     let first = |is_below: &dyn Fn(&[u8]) -> bool| ended.partition_point(|it| is_below(it.key()));
     match interval {

@@ -64,8 +64,8 @@ impl Store {
 
     /// See [`crate::store::State::cleanup_bytes`].
     pub(in crate::store) fn cleanup_bytes(&self) -> u64 {
-        // Both are too many: the index includes keys that are already placeholders, and the history
-        // has several versions of one key.
+        // Both counts are overestimates: the index includes keys that are already placeholders, and the
+        // history has several versions of one key.
         let (keys, versions) = (self.content.index.keys(), self.content.history.versions());
         keys.deletion_bytes().min(versions.deletion_bytes())
             + versions.count.max(keys.count) as u64 * VERSION_BYTES

@@ -1,19 +1,19 @@
-//! Letting go of what nobody can read any more.
+//! Frees the versions that a compaction has made unreadable.
 //!
-//! A compaction is in force the moment it is applied: reads below its revision fail. What it makes
-//! superfluous goes afterwards, a slice at a time, and nobody can tell how far that has come. Of
-//! each key the newest version up to the revision is kept, unless it was removed before.
+//! A compaction takes effect as soon as it is applied: reads below its revision fail. A *sweep* then frees
+//! the obsolete versions in slices, and reads cannot observe its progress. Each key keeps its newest version
+//! up to the compacted revision, unless it was deleted before that revision.
 //!
 //! ```text
 //! a    put 2, put 3, delete 5, put 7       compaction to 6 keeps 7
 //! b    put 4, put 8                        keeps both: whoever reads at 6 sees 4
 //! ```
 //!
-//! Of a key that was deleted at the revision itself, the tombstone stays. From format level 2 on
-//! its value is dropped.
+//! A key that was deleted at the compacted revision itself keeps its tombstone. From format level 2 on, its
+//! value is dropped.
 //!
-//! **The invariant**: nothing that somebody still reads goes. A sweep begins when everything that
-//! was begun before the compaction is over: reads of the past, removals, a checkpoint.
+//! **Invariant**: nothing that is still being read is freed. A sweep begins only after the work that predates
+//! the compaction has finished: reads of older revisions, removals, and a checkpoint.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -25,13 +25,13 @@ use super::{Answer, Record, Revision};
 use crate::plant::Bug;
 use crate::store::WorkId;
 
-/// How many keys of a slice it counts to drop a value: that takes a search and an allocation.
+/// The cost of dropping a value, in keys of the slice budget. It takes a search and an allocation.
 const DROP_KEYS: usize = 4;
 
-/// How far the store is swept.
+/// The progress of sweeping.
 ///
 /// # Invariants
-/// - Up to `done` nothing superfluous is left.
+/// - No version is left that a compaction to `done` makes obsolete.
 #[derive(Debug)]
 pub(super) struct Compaction {
     done: i64,
@@ -40,19 +40,19 @@ pub(super) struct Compaction {
     drops_values: bool,
     /// The last sweep kept such values, so it has to be repeated.
     repeats: bool,
-    /// Who waits until everything up to a revision is gone, and what he is answered.
+    /// The physical compactions that wait for the sweep: revision, work ID and response.
     waiting: Vec<(i64, WorkId, Answer)>,
 }
 
 #[derive(Debug)]
 struct Sweep {
     to: i64,
-    /// The place of the next page of keys; none when all were looked at.
+    /// A key in the next index page to sweep. `None` once all pages are swept.
     next_page: Option<Box<[u8]>>,
 }
 
 impl Compaction {
-    /// Of a store where nothing superfluous is left up to a revision.
+    /// Creates the state of a store that is swept up to `done`.
     pub(super) fn new(done: i64) -> Self {
         Self { done, sweep: None, drops_values: false, repeats: false, waiting: Vec::new() }
     }
@@ -75,34 +75,34 @@ impl Compaction {
         self.sweep.is_some()
     }
 
-    /// Up to which revision nothing superfluous is left.
+    /// The revision up to which the store is swept.
     pub(super) fn done(&self) -> i64 {
         self.done
     }
 
-    /// Whether everything up to a revision is gone.
+    /// Whether the store is swept up to this revision.
     pub(super) fn is_done(&self, revision: i64) -> bool {
         self.done >= revision
     }
 
-    /// Somebody waits until everything up to a revision is gone.
+    /// Holds back a response until the store is swept up to `revision`.
     pub(super) fn wait(&mut self, revision: i64, work: WorkId, answer: Answer) {
         self.waiting.push((revision, work, answer));
     }
 
-    /// Nobody waits for this any more.
+    /// Drops the response of a cancelled request.
     pub(super) fn cancel(&mut self, work: WorkId) {
         self.waiting.retain(|(_, waiting, _)| *waiting != work);
     }
 
-    /// Those who need not wait any longer.
+    /// Takes the responses whose sweep has finished.
     pub(super) fn finished(&mut self) -> impl Iterator<Item = (WorkId, Answer)> {
         let done = self.done;
         let finished = self.waiting.extract_if(.., move |(revision, ..)| *revision <= done);
         finished.map(|(_, work, answer)| (work, answer))
     }
 
-    /// Goes on with the sweep, or begins one up to this revision: as far as `keys` go.
+    /// Continues the sweep, or starts one up to revision `to`, within the budget `keys`.
     pub(super) fn sweep(
         &mut self,
         index: &mut KeyIndex,
@@ -140,16 +140,16 @@ impl Compaction {
     }
 }
 
-/// What has become of a key.
+/// The result of sweeping one key.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fate {
     Kept,
     Gone,
-    /// There was too much of it: more has to go.
+    /// The budget ran out before all its obsolete versions were freed.
     Cut,
 }
 
-/// Lets go of what is superfluous of one key.
+/// Frees the obsolete versions of one key.
 fn sweep_key(
     key: &mut Record,
     versions: &mut Versions,
@@ -195,8 +195,8 @@ fn drop_deleted_value(
     }
 }
 
-/// The first change of a key that a compaction keeps, which is a put; none if it keeps none. What
-/// happened in the very revision stays whole, with the version that a tombstone there has ended.
+/// The first change of a key that a compaction to `to` keeps, if any. It is always a put. All changes of
+/// revision `to` are kept, and so is a version that `to` has deleted.
 fn first_kept(versions: &Versions, history: &History, to: i64) -> Option<Revision> {
     let Some(newest) = versions.newest_at(Revision::end_of(to)) else {
         return Some(versions.oldest());

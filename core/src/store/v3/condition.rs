@@ -1,8 +1,8 @@
 //! One condition of a transaction, evaluated in slices.
 //!
-//! A hundred conditions may be about the same million keys, while all other writes wait. So whichever
-//! comes first leaves a *zone map*: for each stretch of keys, its least and its greatest version by
-//! what is compared. Later conditions skip a zone whose extremes show that they hold all over it.
+//! A hundred conditions may cover the same million keys, while all other writes wait. The first one therefore
+//! builds a *zone map*: for each run of keys, the minimum and maximum of the compared field. A later
+//! condition skips a zone if those bounds prove that it holds for the whole zone.
 
 use alloc::collections::BTreeMap;
 use core::cmp::Ordering;
@@ -12,19 +12,19 @@ use super::key_index::contains;
 use super::walk::{Progress, Walk};
 use super::{Compare, CompareResult, CompareTarget, Record, Revision};
 
-/// The live keys of a zone. The stores of tests are small.
+/// The number of live keys in a zone. It is small in tests, whose stores are small.
 const ZONE_KEYS: usize = if cfg!(test) { 2 } else { 2_048 };
-/// Longer values are in no zone: to compare them with each other would take too long.
+/// Longer values are left out of zones, because comparing them with each other would take too long.
 const VALUE_BYTES_MAX: usize = 4 << 10;
-/// For how many keys of a slice it counts to skip a zone: the walk has to find its place anew.
+/// The cost of skipping a zone, in keys of the slice budget. The walk has to seek again.
 const SKIP_KEYS: usize = 8;
 
-/// What the conditions of one transaction have found out, all of the same state: zones by the field
-/// that was compared, and by the place of their first version.
+/// The zone map that the conditions of one transaction share, since they all read the same state. It is keyed
+/// by the compared field and the place of each zone's first version.
 #[derive(Debug, Default)]
 pub(super) struct Zones(BTreeMap<(Field, Revision), Zone>);
 
-/// Live keys that follow each other.
+/// A run of consecutive live keys.
 #[derive(Debug)]
 struct Zone {
     least: Record,
@@ -42,7 +42,7 @@ enum Field {
     Value,
 }
 
-/// A condition on its way through its keys.
+/// A condition whose evaluation is in progress.
 #[derive(Debug)]
 pub(super) struct Condition {
     compare: Compare,
@@ -58,7 +58,8 @@ impl Condition {
         Self { compare, walk, is_absent: true, open: None }
     }
 
-    /// Visits at most `keys` more keys. Whether it holds at `at`, once that is known.
+    /// Visits at most `keys` more keys. Returns whether the condition holds at `at`, or `None` if the budget
+    /// ran out.
     pub(super) fn advance(
         &mut self,
         content: &Content,
@@ -76,7 +77,7 @@ impl Condition {
                     *open = None;
                     skipped = zone.satisfies(compare).then(|| zone.last.clone());
                 } else if !*is_absent {
-                    // Not from the first key on: nearly all conditions have no second one.
+                    // Zones start at the second key, because nearly all conditions cover only one.
                     zones.add(open, field, place, record);
                 }
                 *is_absent = false;
@@ -123,7 +124,7 @@ impl Zones {
 }
 
 impl Zone {
-    /// Whether a comparison that has come to its first key is known to hold up to its last one.
+    /// Whether a comparison that has reached the zone's first key is known to hold for the whole zone.
     fn satisfies(&self, compare: &Compare) -> bool {
         let [least, greatest] = [&self.least, &self.greatest].map(Some);
         contains(&compare.interval, self.last.key())
@@ -164,8 +165,8 @@ fn holds_for(compare: &Compare, record: Option<&Record>) -> bool {
     })
 }
 
-/// How a version relates to what is given. An absent key has zeros, but no value: a comparison of
-/// values fails for it, whichever it is (etcd).
+/// Compares a version's field with the target. As in etcd, the numeric fields of an absent key are zero, and
+/// every comparison of its value fails.
 fn order(target: &CompareTarget, record: Option<&Record>) -> Option<Ordering> {
     let number = |read: fn(&Record) -> i64, given: &i64| record.map_or(0, read).cmp(given);
     Some(match target {

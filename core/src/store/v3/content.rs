@@ -1,4 +1,4 @@
-//! The versions themselves: history and key index, changed together.
+//! The store's data: the history and the key index, which are updated together.
 
 use alloc::vec::Vec;
 
@@ -16,17 +16,17 @@ use super::watch_index::WatchIndex;
 use super::{Authorship, Interval, LeaseId, Put, Record, Revision};
 use crate::store::hash;
 
-/// How many pages can be asked for their count in the time that visiting one key takes, at least:
-/// a count lies in the page itself, a key's version anywhere.
+/// At least this many page counts can be read in the time of visiting one key. A count is stored in the page,
+/// whereas a key's version is a cache miss.
 const PAGES_PER_KEY: usize = 64;
 
-/// What the store holds.
+/// The data of the store.
 ///
 /// # Invariants
-/// - Every place in the index has its slot in the history, and the other way round, but for
-///   tombstones that a pending removal has yet to make.
-/// - `live_hash` is the sum of the hashes of all versions that no real tombstone or newer version
-///   has ended; without pending removals these are the live versions.
+/// - Every place in the index has its slot in the history and vice versa, except for tombstones that a
+///   pending removal has yet to write.
+/// - `live_hash` is the sum of the hashes of all versions that are not followed by a written tombstone or a
+///   newer version. Without pending removals, these are the live versions.
 #[derive(Debug)]
 pub(super) struct Content {
     pub(super) index: KeyIndex,
@@ -40,11 +40,11 @@ pub(super) struct Content {
     pub(super) compact_revision: i64,
     pub(super) compaction: Compaction,
     pub(super) remembered: Remembered,
-    /// When what is written now is written, and by whom.
+    /// The time and author that the current write is stamped with.
     pub(super) authorship: Authorship,
-    /// What was asked for; nothing of the above depends on it.
+    /// Local operation counters. The fields above do not depend on them.
     pub(super) statistics: Statistics,
-    /// Who is to hear of changes; nothing of the above depends on it.
+    /// The local watchers. The fields above do not depend on them.
     pub(super) watches: WatchIndex,
 }
 
@@ -68,7 +68,7 @@ impl Content {
         }
     }
 
-    /// Lets go of what the compaction made superfluous: as far as `keys` go.
+    /// Frees compacted versions, within the budget `keys`.
     pub(super) fn sweep(&mut self, keys: &mut usize) {
         let Self { index, history, compaction, compact_revision, statistics, .. } = self;
         let before = history.bytes();
@@ -84,7 +84,7 @@ impl Content {
         self.alive_lazily(|| key, versions, at)
     }
 
-    /// The same, and the key is looked at only if it matters: in a walk each is a cache miss.
+    /// Like `alive`, but reads the key only if it is needed. In a walk, each such read is a cache miss.
     pub(super) fn alive_lazily<'a>(
         &self,
         key: impl FnOnce() -> &'a [u8],
@@ -109,8 +109,8 @@ impl Content {
         self.alive(key, versions, at).map(|place| self.history.record(place))
     }
 
-    /// How many keys of an interval are alive at `at`, where that is known without a visit to each:
-    /// nothing came behind it, and no removal is pending. It is charged to the slice.
+    /// Counts the live keys of an interval from the page summaries, and charges that to `keys`. Returns
+    /// `None` if there are changes after `at`, a removal is pending, or the budget runs out.
     pub(super) fn count(
         &self,
         interval: &Interval,
@@ -126,7 +126,7 @@ impl Content {
         counted.map(|(count, _)| count)
     }
 
-    /// Writes a key at the open main revision. Answers the version before.
+    /// Writes a key at the open main revision. Returns the previous version.
     pub(super) fn put(&mut self, put: &Put) -> Option<Record> {
         let main = self.history.revision();
         self.watches.hit(&put.key, self.removals.first().map_or(main, |place| place.main));
@@ -165,8 +165,8 @@ impl Content {
         before
     }
 
-    /// Carries a removal out on at most `keys` more keys; true when it is complete. It must not be
-    /// among the pending ones meanwhile.
+    /// Continues a removal for at most `keys` keys, and returns whether it is complete. It must not be in
+    /// `removals` during the call.
     pub(super) fn remove(
         &mut self,
         place: Revision,
@@ -206,8 +206,8 @@ impl Content {
         true
     }
 
-    /// The hash of all that is alive; none while removals are pending, whose victims are not all
-    /// known yet.
+    /// The hash of the live keys, the leases and the revisions. `None` while a removal is pending, because
+    /// not all of its keys are known yet.
     pub(super) fn hash(&self) -> Option<u64> {
         let revisions = hash_of_revisions(self.history.revision(), self.compact_revision);
         let hash = self.live_hash.wrapping_add(revisions).wrapping_add(self.leases.hash());
@@ -252,7 +252,7 @@ impl Content {
         }
     }
 
-    /// The same for the leases, between two writes.
+    /// Panics if an invariant of the leases is broken. They hold only between two writes.
     pub(super) fn check_leases(&self) {
         let now = Revision::end_of(self.history.revision());
         let alive = self.index.iter().filter_map(|(key, versions)| {
@@ -266,7 +266,7 @@ impl Content {
     }
 }
 
-/// A removal at work on single keys. It is not among the pending ones meanwhile.
+/// What a removal borrows to delete single keys. The removal is not in `removals` meanwhile.
 struct Ending<'a> {
     place: Revision,
     history: &'a History,
@@ -278,7 +278,7 @@ struct Ending<'a> {
 }
 
 impl Ending<'_> {
-    /// No revision before this one will change anything from now on.
+    /// The oldest revision that is still incomplete.
     fn since(&self) -> i64 {
         let main = self.place.main;
         self.removals.first().map_or(main, |place| place.main.min(main))
@@ -312,7 +312,7 @@ pub(super) fn hash_of_revisions(revision: i64, compact_revision: i64) -> u64 {
     hash::of_pair(revision.cast_unsigned(), compact_revision.cast_unsigned())
 }
 
-/// The version that a put makes of the one before.
+/// Builds the new version from a put and the key's previous version.
 fn version_of<'a>(put: &'a Put, main: i64, before: Option<&'a Record>) -> Fields<'a> {
     let lease = match put.lease {
         Some(lease) => lease.map_or(0, |LeaseId(id)| id),

@@ -1,14 +1,14 @@
-//! A counting Bloom filter with one hash function: "not there" for the price of one cache miss.
+//! A counting Bloom filter with one hash function, which rules out a key for the price of one cache miss.
 //!
-//! The invariant: a hash that was added more often than removed is never denied.
+//! Invariant: there are no false negatives for a hash that was added more often than removed.
 
 use alloc::boxed::Box;
 use alloc::vec;
 
-/// With 100,000 hashes in it, one of eleven others passes.
+/// With 100,000 hashes, the false-positive rate is about one in eleven.
 const COUNTERS: usize = 1 << 20;
 
-/// A counter that has once been full stays so: it has lost count.
+/// A saturated counter is never decremented, because its true count is lost.
 #[derive(Debug)]
 pub(super) struct CountingFilter(Box<[u8]>);
 
@@ -24,7 +24,7 @@ impl CountingFilter {
         *counter = counter.saturating_add(1);
     }
 
-    /// Only what was added.
+    /// The hash must have been added before.
     pub(super) fn remove(&mut self, hash: u64) {
         let counter = &mut self.0[place(hash)];
         *counter -= u8::from(*counter != u8::MAX);

@@ -18,18 +18,18 @@ pub(super) enum Step {
     Range(Range),
     Put(Put),
     DeleteRange(DeleteRange),
-    /// Removes the keys of a lease that is no more. Never part of a transaction.
+    /// Deletes the keys of a revoked lease. Never part of a transaction.
     Revoke(Keys),
-    /// A transaction's list begins: the answers up to its end are its answers.
+    /// Starts a transaction's chosen branch. The steps up to the matching `End` make up its response.
     Begin {
         succeeded: bool,
     },
-    /// The innermost list that began ends.
+    /// Ends the innermost open branch.
     End,
 }
 
 impl Operations {
-    /// These, and what the steps do.
+    /// Adds the operations of these steps to the counts.
     pub(super) fn with(mut self, steps: &[Step]) -> Self {
         for step in steps {
             match step {
@@ -51,7 +51,7 @@ pub(super) struct Decision {
     /// See [`Self::oldest_read`].
     oldest_read: i64,
     steps: Vec<Step>,
-    /// What is left of the lists around the present place.
+    /// The remaining operations of each enclosing branch, outermost first.
     lists: Vec<vec::IntoIter<Op>>,
     /// The transaction whose conditions are evaluated now.
     open: Option<Conditions>,
@@ -66,12 +66,12 @@ struct Conditions {
     current: Option<Condition>,
     success: Vec<Op>,
     failure: Vec<Op>,
-    /// How many comparisons were looked at: none behind one that does not hold.
+    /// The number of comparisons evaluated. Evaluation stops at the first one that fails.
     compared: u64,
 }
 
 impl Decision {
-    /// Of the state at `at`.
+    /// Starts deciding a transaction against the state at `at`.
     pub(super) fn new(txn: Txn, at: Revision) -> Self {
         let open = Some(Conditions::new(txn));
         Self {
@@ -124,17 +124,17 @@ impl Decision {
         }
     }
 
-    /// The place whose state is looked at.
+    /// The revision at which the conditions are evaluated.
     pub(super) fn at(&self) -> Revision {
         self.at
     }
 
-    /// How many conditions it took, so far.
+    /// The number of conditions evaluated so far.
     pub(super) fn compared(&self) -> u64 {
         self.compared
     }
 
-    /// What is to be done, once everything is decided.
+    /// The steps to execute. The decision must be complete.
     pub(super) fn finish(self) -> Vec<Step> {
         assert!(self.lists.is_empty() && self.open.is_none(), "a decision is complete");
         self.steps

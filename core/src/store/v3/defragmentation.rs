@@ -25,7 +25,7 @@ impl Content {
             && !self.compaction.is_under_way()
     }
 
-    /// Continues the pass, as far as `keys` go.
+    /// Continues the pass, within the budget `keys`.
     pub(super) fn defragment(&mut self, keys: &mut usize) {
         let Self { index, history, leases, defragmentation, .. } = self;
         let Defragmentation { passes, within } = defragmentation;

@@ -1,10 +1,10 @@
-//! Carrying out one write.
+//! Executes one write.
 //!
-//! What a write does is known before it does anything: its conditions are decided, its checks are
-//! made, and it is known whether anything changes at all, so that a failing write leaves no trace
-//! and a write without effect takes no revision. Only this part can hold up the writes behind it,
-//! and only where a condition or a removal looks at many keys. The rest is carried out at once, up
-//! to long reads and removals, which become [`Task`]s.
+//! A write is planned before it changes anything: its conditions are decided, its checks are run, and it is
+//! determined whether it has any effect. A failing write therefore leaves no trace, and a write without
+//! effect takes no revision. Only this planning can block later writes, and only if a condition or a removal
+//! examines many keys. The rest is executed at once, except for long reads and removals, which become
+//! [`Task`]s.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -22,7 +22,7 @@ use super::walk::{Progress, Walk};
 use super::{Answer, DeleteRange, Error, Put, Range, Records, Revision, Txn};
 use crate::limits::REMOVALS_PENDING_MAX;
 
-/// A part of an answer that is worked off in slices.
+/// A part of a response that is computed in slices.
 #[derive(Debug)]
 pub(super) enum Task {
     /// A long read.
@@ -35,7 +35,7 @@ pub(super) enum Task {
     Hash(Hashing),
 }
 
-/// An answer, and the parts of it that come later.
+/// A response, and the tasks that will fill its holes.
 #[derive(Debug)]
 pub(super) struct Carried {
     pub(super) answer: Answer,
@@ -47,7 +47,7 @@ pub(super) struct Carried {
 pub(super) enum Evaluation {
     /// Its conditions are being evaluated.
     Decide(Box<Decision>),
-    /// It is being found out whether it changes anything.
+    /// The first step that changes something is being searched for.
     Search(Search),
 }
 
@@ -60,7 +60,7 @@ impl Evaluation {
         Self::Search(Search::new(alloc::vec![Step::DeleteRange(delete)]))
     }
 
-    /// Of a lease that had these keys.
+    /// Starts deleting the keys of a revoked lease.
     pub(super) fn of_revocation(keys: Keys) -> Self {
         Self::Search(Search::new(alloc::vec![Step::Revoke(keys)]))
     }
@@ -98,7 +98,7 @@ impl Evaluation {
     }
 }
 
-/// Everything that was applied.
+/// The place after all applied changes.
 pub(super) fn now(content: &Content) -> Revision {
     Revision::end_of(content.history.revision())
 }
@@ -117,8 +117,8 @@ impl Search {
         Self { steps, next: 0, walk: None, is_over: false }
     }
 
-    /// Visits at most `keys` more keys; true when `next` is the first step that changes
-    /// something, or behind the last one.
+    /// Visits at most `keys` more keys. Returns true once `next` is the first step that changes something, or
+    /// is past the last step.
     fn advance(&mut self, content: &Content, keys: &mut usize) -> bool {
         self.is_over = self.is_over || self.find(content, keys);
         self.is_over
@@ -149,8 +149,8 @@ impl Search {
     }
 }
 
-/// Whether a revocation finds a key alive; none if the slice does not suffice to tell. Those that a
-/// pending removal has ended are dropped.
+/// Whether any key of a revoked lease is still alive, or `None` if the budget runs out. Keys that a pending
+/// removal has deleted are dropped from `attached`.
 fn has_alive(attached: &mut Keys, content: &Content, keys: &mut usize) -> Option<bool> {
     while let Some(first) = attached.first() {
         if content.find(first.key(), now(content)).is_some() {
@@ -209,8 +209,8 @@ fn carry_out(
     Carried { answer: builder.finish(), tasks }
 }
 
-/// Answers the reads of a decided transaction that changes nothing, all at the place that its
-/// conditions were decided at.
+/// Executes the reads of a decided read-only transaction, at the revision at which its conditions were
+/// evaluated.
 pub(super) fn carry_out_reads(
     steps: Vec<Step>,
     at: Revision,
@@ -267,7 +267,8 @@ pub(super) fn complete(place: Revision, removal: Removal, content: &mut Content)
     Answer::DeleteRange { revision: place.main, deleted, previous }
 }
 
-/// Reads at once what fits the slice: at the range's own revision, or at `present`.
+/// Starts a read at the range's own revision, or else at `present`. Returns a task too if it does not fit the
+/// slice.
 pub(super) fn read(
     range: Range,
     present: Revision,
@@ -278,7 +279,7 @@ pub(super) fn read(
     advance_reading(Reading::new(range, at, present.main, content, keys), content, keys)
 }
 
-/// The answer of a read that fits the slice; else what is left of it.
+/// Returns the response if the read fits the slice, and otherwise an empty response and a task.
 pub(super) fn advance_reading(
     mut reading: Reading,
     content: &Content,
@@ -291,7 +292,7 @@ pub(super) fn advance_reading(
     }
 }
 
-/// The checks of a put by itself, in etcd's order. What they read is added to the operations.
+/// Validates a single put, in etcd's order. Its lookups are counted in `operations`.
 pub(super) fn check_put(
     put: &Put,
     content: &Content,
@@ -325,8 +326,8 @@ fn check_lease(put: &Put, content: &Content) -> Result<(), Error> {
     }
 }
 
-/// The checks of a transaction's reads, on the state before it. Unlike a read by itself, a
-/// negative revision is not the present (etcd).
+/// Validates the revisions of a transaction's reads against the state before it. As in etcd, a negative
+/// revision does not mean the current one here, unlike in a plain range request.
 pub(super) fn check_ranges(steps: &[Step], present: i64, oldest: i64) -> Result<(), Error> {
     steps.iter().try_for_each(|step| match step {
         Step::Range(range) if range.revision != 0 => check_between(range.revision, oldest, present),

@@ -1,4 +1,4 @@
-//! Hashes of the history that are worked out.
+//! Computed hashes of the history.
 
 use alloc::collections::VecDeque;
 
@@ -8,20 +8,19 @@ const REMEMBERED_MAX: usize = 10;
 /// The hash of a history up to a revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hashed {
-    /// See there.
+    /// The CRC-32C that `HashKV` returns.
     pub hash: u32,
-    /// Up to which revision.
+    /// The last revision that the hash covers.
     pub revision: i64,
-    /// Which compaction the history had seen. Only hashes of equal ones can be compared.
+    /// The compacted revision at the time. Two hashes are comparable only if it is the same.
     pub compact_revision: i64,
 }
 
-/// Hashes of revisions that were compacted since, as they were before. Members compare these at
-/// leisure.
+/// The hashes taken at recent compactions, before the sweep, so that members can compare them later.
 #[derive(Debug, Default)]
 pub(super) struct Remembered {
     hashes: VecDeque<Hashed>,
-    /// Nobody asked while the log was replayed.
+    /// False while the log is replayed at startup, when no hashes are taken.
     pub(super) is_on: bool,
 }
 

@@ -1,9 +1,8 @@
-//! etcd's hash of a history, by which its members compare themselves (`HashKV`), worked out in
-//! slices.
+//! etcd's `HashKV`, by which members compare their histories, computed in slices.
 //!
-//! It is a checksum over the records of etcd's file as they would be for this history: for each change
-//! its revision, and the pair that it wrote. Of what was compacted only that counts which can still
-//! be read (reference, section 5.8).
+//! It is a checksum over the records that etcd's database file would hold for this history: the revision and
+//! key-value pair of each change. From compacted revisions, only versions that are still readable count
+//! (reference, section 5.8).
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -16,17 +15,17 @@ use super::history::Slot;
 use super::{Record, Revision, crc};
 use crate::codec::Write;
 
-/// Bytes that are read in about the time that a key is looked up in.
+/// Hashing this many bytes takes about as long as looking up one key.
 const BYTES_PER_KEY: usize = 256;
 
 /// A hash under way.
 pub(super) struct Hashing {
     revision: i64,
     compact_revision: i64,
-    /// The next change: its main revision, and how many changes that has before it.
+    /// The next change: its main revision, and its position within that revision.
     next: (i64, usize),
     digest: u32,
-    /// It is worked out for [`Remembered`](super::hashed::Remembered), not for somebody who waits.
+    /// The result goes to [`Remembered`](super::hashed::Remembered), and no client waits for it.
     pub(super) is_remembered: bool,
 }
 
@@ -37,18 +36,18 @@ impl fmt::Debug for Hashing {
 }
 
 impl Hashing {
-    /// Of the store as it is compacted now.
+    /// Starts hashing up to `revision`, for a store that is compacted to `compact_revision`.
     pub(super) fn new(revision: i64, compact_revision: i64, is_remembered: bool) -> Self {
         let digest = crc32c(b"key");
         Self { revision, compact_revision, next: (0, 0), digest, is_remembered }
     }
 
-    /// Whether it needs what a compaction to this revision lets go.
+    /// Whether it reads versions that a compaction to this revision would free.
     pub(super) fn needs_what_goes_at(&self, compact_revision: i64) -> bool {
         self.compact_revision < compact_revision
     }
 
-    /// Reads at most about `keys` more changes; true when all were.
+    /// Hashes about `keys` more changes at most. Returns whether it has finished.
     pub(super) fn advance(&mut self, content: &Content, keys: &mut usize) -> bool {
         let (mut bytes, mut buffer) = (0, Vec::new());
         while let Some(main) =
@@ -115,7 +114,8 @@ impl Hashing {
         read
     }
 
-    /// Whether a put is part of it: after a compaction only what is alive at the revision.
+    /// Whether a put is hashed. At or below the compacted revision, only versions that are alive at
+    /// `revision` are.
     fn counts(&self, place: Revision, record: &Record, content: &Content) -> bool {
         if record.is_forgotten() {
             return false;
@@ -134,7 +134,7 @@ impl Hashing {
     }
 }
 
-/// A revision as etcd's file has it: both numbers with their highest byte first.
+/// Encodes a revision as in etcd's database file, with both numbers big-endian.
 pub(in crate::store) fn put_revision(out: &mut Vec<u8>, main: i64, sub: usize) {
     out.put_bytes(&main.to_be_bytes());
     out.put_byte(b'_');

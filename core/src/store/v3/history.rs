@@ -32,7 +32,7 @@ pub(super) const CHUNK_REVISIONS: i64 = if cfg!(test) { 8 } else { 4096 };
 /// What one operation of a transaction changed.
 #[derive(Clone, Debug)]
 pub(super) enum Slot {
-    /// A key was put. The record is the empty one if compaction has let the version go.
+    /// A key was put. The record is empty if compaction has freed the version.
     Put(Record),
     /// Keys were removed.
     Removal(Box<Removed>),
@@ -41,10 +41,10 @@ pub(super) enum Slot {
 /// The tombstones of one removal.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Removed {
-    /// For each tombstone the version that it ended, in key order. A tombstone has no block of
-    /// its own: the ended version knows the key. Empty until the removal is complete.
+    /// The deleted versions, in key order. A tombstone needs no record of its own, because the deleted
+    /// version has the key. Empty until the removal is complete.
     pub(super) ended: Blocks<Record>,
-    /// When it happened, and whose it was.
+    /// The time and author of the removal.
     pub(super) authorship: Authorship,
 }
 
@@ -58,8 +58,8 @@ struct Chunk {
 /// The changes of the store.
 ///
 /// # Invariants
-/// - What is left of main revisions up to `settled` is in `remains`; those behind it are dense, up
-///   to `revision`, and their slots are their writing operations, in order.
+/// - Main revisions up to `settled` are *settled*: what compaction has left of them is in `remains`.
+/// - All later ones, up to `revision`, are in `chunks`, with one slot for each writing operation, in order.
 #[derive(Debug)]
 pub(super) struct History {
     remains: Remains,
@@ -70,19 +70,19 @@ pub(super) struct History {
     revision: i64,
     bytes: u64,
     versions: KeyCount,
-    /// Stands where a version was let go.
+    /// The shared empty record that replaces a freed version.
     forgotten: Record,
-    /// Versions that forgotten removals have ended, to be dropped a slice at a time.
+    /// The deleted versions of compacted removals, to be dropped a slice at a time.
     litter: Vec<Blocks<Record>>,
 }
 
-/// What a version costs beside its block: the index's entry, the slot, the allocator.
+/// The memory that a version takes in addition to its encoding: index entry, slot and allocator overhead.
 const VERSION_OVERHEAD_BYTES: usize = 96;
 /// What a tombstone costs.
 const TOMBSTONE_BYTES: usize = 32;
 
 impl History {
-    /// Nothing has happened, or is left, up to and including `revision`.
+    /// Creates a history at `revision` that holds no changes.
     pub(super) fn starting_at(revision: i64) -> Self {
         assert!(revision >= 0, "revisions are not negative");
         let first = revision / CHUNK_REVISIONS;
@@ -221,13 +221,13 @@ impl History {
         matches!(self.slot(place), Slot::Removal(_))
     }
 
-    /// What a main revision has changed, in order; of a settled one what is left of it.
+    /// The changes of a main revision, in order. For a settled revision, those that compaction has left.
     pub(super) fn slots_of(&self, main: i64) -> impl Iterator<Item = &Slot> {
         let remains = self.remains.slots_of(main);
         remains.chain(self.places_of(main).map(move |at| &self.chunk(main).slots[at]))
     }
 
-    /// The same, each with its place and with how many changes its transaction had made before.
+    /// Like `slots_of`, with each slot's place and the number of earlier changes in its transaction.
     pub(super) fn changes_of(&self, main: i64) -> impl Iterator<Item = (Revision, usize, &Slot)> {
         let mut before = 0;
         let dense = (0..).zip(self.places_of(main)).map(move |(sub, at)| {
@@ -242,7 +242,7 @@ impl History {
         self.remains.changes_of(main).chain(dense)
     }
 
-    /// The first main revision at or behind this one that may have changed something.
+    /// The first main revision at or after `main` that may have a change.
     pub(super) fn next_revision(&self, main: i64) -> Option<i64> {
         let settled = self.remains.next_revision(main);
         settled.or_else(|| Some(main.max(self.settled + 1)).filter(|main| *main <= self.revision))
@@ -286,9 +286,9 @@ impl History {
     }
 }
 
-/// What compaction does to it.
+/// The operations that compaction uses.
 impl History {
-    /// Lets a version go, if one was put here. (Tombstones go when their revision is settled.)
+    /// Frees the version at this place, if it is a put. Tombstones are freed when their revision is settled.
     pub(super) fn forget(&mut self, place: Revision) {
         let Slot::Put(record) = self.slot(place) else { return };
         assert!(!record.is_forgotten(), "a version is forgotten once");
@@ -312,9 +312,11 @@ impl History {
         self.remains.changes_before(place)
     }
 
-    /// Takes what is left of the main revisions up to `to` out of their chunks, as far as `keys`
-    /// go; true when that is all. Versions were forgotten before. Tombstones go now, but for those
-    /// of `to` itself, which a watch that starts there still hears of.
+    /// Moves the surviving changes up to revision `to` from their chunks to `remains`, within the budget
+    /// `keys`. Returns whether it has finished.
+    ///
+    /// Obsolete versions must have been freed already. Tombstones are freed here, except those of `to`
+    /// itself, which a watch that starts at `to` must still get.
     pub(super) fn settle(&mut self, to: i64, keys: &mut usize) -> bool {
         if self.settled < to {
             let ended = self.remains.forget_removals(self.settled, &self.forgotten);
@@ -373,7 +375,7 @@ impl History {
         self.litter.push(ended);
     }
 
-    /// Drops what forgotten removals have ended, as far as `keys` go. Whether none is left.
+    /// Frees `litter`, within the budget `keys`. Returns whether none is left.
     fn clear_litter(&mut self, keys: &mut usize) -> bool {
         while let Some(ended) = self.litter.last_mut() {
             if *keys == 0 {
@@ -407,7 +409,7 @@ impl History {
     }
 }
 
-/// Changes in any order of places, to make a history of.
+/// Collects changes in any order, from which a history is then built.
 #[derive(Debug, Default)]
 pub(super) struct Placed {
     /// By the number of the chunk.
@@ -421,7 +423,7 @@ impl Placed {
         self.chunks.entry(chunk_of(place)).or_default().push((place, Slot::Put(record)));
     }
 
-    /// A tombstone for a version. Of one place they come in key order.
+    /// Adds the tombstone of a version. The tombstones of one place must arrive in key order.
     pub(super) fn remove(&mut self, place: Revision, ended: Record, authorship: Authorship) {
         let removed = self.removals.entry(place).or_default();
         removed.ended.push(ended);
@@ -450,24 +452,25 @@ fn chunk_of(place: Revision) -> i64 {
     place.main / CHUNK_REVISIONS
 }
 
-/// Places that got another `sub`, because what was before them in their revision is gone.
+/// Maps old places to new ones, for changes whose `sub` was renumbered because earlier operations of their
+/// revision are gone.
 pub(super) type Moved = BTreeMap<Revision, Revision>;
 
-/// A history that is being made of changes.
+/// Builds a history from collected changes, in slices.
 #[derive(Debug)]
 pub(super) struct Founding {
     placed: Placed,
-    /// Those of the chunk whose turn it is, the last one first.
+    /// The remaining changes of the current chunk, in reverse order.
     open: Vec<(Revision, Slot)>,
     last: Option<Revision>,
     history: History,
     moved: Moved,
-    /// Versions of the keys that have a change which moved.
+    /// The versions whose change was renumbered. The index entries of their keys must be updated.
     touched: Vec<Record>,
 }
 
 impl Founding {
-    /// Each revision above `swept` has changes.
+    /// Every revision above `swept` must have a change in `placed`.
     pub(super) fn new(placed: Placed, swept: i64) -> Self {
         // The first revision is that of an empty store.
         let history = History::starting_at(swept.max(1));
@@ -475,10 +478,10 @@ impl Founding {
         Self { placed, open, last: None, history, moved: Moved::new(), touched }
     }
 
-    /// Takes up to that many changes. True if none is left.
+    /// Adds up to `changes` changes to the history. Returns true if none is left.
     ///
     /// # Errors
-    /// When two of them claim one place, or a revision has none.
+    /// When two changes have the same place, or a revision has no change.
     pub(super) fn advance(&mut self, changes: usize) -> Result<bool, DecodeError> {
         for _ in 0..changes {
             if self.open.is_empty() {
@@ -520,11 +523,11 @@ impl Founding {
         Ok(())
     }
 
-    /// The history up to `revision`, once nothing is left; which changes have moved in it, and versions
-    /// of their keys.
+    /// Returns the history, the renumbered places, and the versions that they affect. `advance` must have
+    /// finished.
     ///
     /// # Errors
-    /// When it ends elsewhere.
+    /// When the history does not end at `revision`.
     pub(super) fn finish(
         self,
         revision: i64,
@@ -546,7 +549,8 @@ pub(super) fn offset(main: i64) -> usize {
 
 fn slot_bytes(slot: &Slot) -> u64 {
     match slot {
-        // It only holds the key of a tombstone. Counting more would keep a store of small values full.
+        // A placeholder only holds the key of a tombstone. If it counted for more, deleting and compacting
+        // small values would not get the store below its quota.
         Slot::Put(record) if !record.is_real() => record.key().len() as u64,
         Slot::Put(record) => (record.encoded_bytes() + VERSION_OVERHEAD_BYTES) as u64,
         Slot::Removal(removed) => tombstone_bytes(&removed.ended),

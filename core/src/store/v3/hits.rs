@@ -1,29 +1,28 @@
-//! What has changed for watchers, until they can be told.
+//! Tracks which watched intervals have changed, until their watchers are notified.
 //!
-//! Changes strike the interval that is watched, and not its watchers: a key that changes a thousand
-//! times in a turn costs no more for being watched a hundred thousand times. And an interval is struck
-//! once, whatever else happens in it, until its watchers are told.
+//! A change marks the watched interval as dirty (*struck*), not its watchers, so the cost of a write does not
+//! depend on how many watchers the interval has. An interval is marked only once until its watchers are
+//! notified.
 //!
-//! A removal of many keys is carried out bit by bit, so later revisions are there before it is
-//! complete. Whoever was told of one of them first would read past the removal. So what was struck is
-//! told only as far as everything is complete, and stays struck for what lies behind that.
+//! A removal of many keys runs in slices, so later revisions can exist before it is complete. A watcher that
+//! was notified of one of them first would read past the removal. Notifications therefore cover only complete
+//! revisions, and the interval stays marked for the rest.
 
 use alloc::collections::BTreeMap;
 
 use super::Watcher;
 
-/// Where a watcher has something to read.
+/// A notification that a watcher may have new events to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Hit {
-    /// Who.
+    /// The watcher to notify.
     pub watcher: Watcher,
-    /// Nothing has changed for him before this revision since he was told last. What he has read
-    /// already may be repeated: he goes on from where he is.
+    /// The watcher has no unreported change before this revision. If it has already read further, it
+    /// continues from its own position.
     pub revision: i64,
 }
 
-/// Intervals of one kind in which something has changed, each with a revision before which nothing
-/// has that was not told.
+/// The dirty intervals of one kind, each with a lower bound on the revision of its unreported changes.
 ///
 /// # Invariants
 /// - `oldest` is not above any of these revisions.
@@ -44,20 +43,20 @@ impl<K: Ord> Struck<K> {
         self.since.contains_key(interval)
     }
 
-    /// Something has changed, and nothing will before `since`, whatever removals are pending.
+    /// Marks an interval as changed. No change before `since` can follow, even from a pending removal.
     pub(super) fn add(&mut self, interval: K, since: i64) {
         self.oldest = self.oldest.min(since);
         let known = self.since.entry(interval).or_insert(since);
         *known = since.min(*known);
     }
 
-    /// Nobody watches it any more.
+    /// Forgets an interval that has lost its last watcher.
     pub(super) fn remove(&mut self, interval: &K) {
         self.since.remove(interval);
     }
 
-    /// Tells what has changed up to `complete`, and whether it stays struck because there is more up to
-    /// `newest`.
+    /// Calls `tell` for each interval that has changed up to `complete`, with its revision and whether it
+    /// stays marked, which it does if `newest` is beyond `complete`.
     pub(super) fn take(&mut self, complete: i64, newest: i64, mut tell: impl FnMut(&K, i64, bool)) {
         if self.oldest > complete {
             return;

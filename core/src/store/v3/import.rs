@@ -1,8 +1,8 @@
-//! Makes a store of the records of etcd's file, which come in the order of their revisions.
+//! Builds a store from the records of etcd's database file, which arrive in revision order.
 //!
-//! The last version of each key is held back until it is known what follows it. So what a
-//! compaction has made superfluous goes at once, whether or not etcd had come to that, and a version
-//! whose lease is no more goes on without it.
+//! The newest version of each key is held back until its successor is known. Compacted versions can then be
+//! dropped at once, even if etcd had not removed them yet, and a live version can be detached from a lease
+//! that no longer exists.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -16,13 +16,13 @@ use super::{Authorship, Lease, LeaseId, Record, Revision, Store};
 use crate::codec::DecodeError;
 use crate::raft::Index;
 
-/// No history came so far: as many are left to go on with.
+/// No real history reaches this revision, and it leaves as many again before an overflow.
 pub(super) const REVISION_MAX: i64 = 1 << 62;
 
-/// A store in the making.
+/// A store that is being built from etcd's records.
 #[derive(Debug)]
 pub struct Import {
-    /// Of the newest record, or of the compaction if that is behind it.
+    /// The revision of the newest record, or the compacted revision if that is higher.
     revision: i64,
     compact_revision: i64,
     last: Option<Revision>,
@@ -32,16 +32,16 @@ pub struct Import {
     /// The first sub revision that is still free in the revision before the compacted one.
     free_sub: u32,
     leases: Leases,
-    /// See [`Self::orphans`].
+    /// The number of live keys whose lease does not exist.
     orphans: u64,
 }
 
-/// Tombstones that follow each other. etcd counts each as a change; here a removal is one, however many
-/// keys it has ended, and steps rely on that.
+/// A run of consecutive tombstones. etcd counts each as a change. Here they become one removal, however many
+/// keys it deletes, and the bounds on the work of a step rely on that.
 #[derive(Debug)]
 struct Removal {
     place: Revision,
-    /// Of the last one.
+    /// etcd's sub-revision of the last tombstone.
     sub: u32,
     ended: Record,
 }
@@ -50,22 +50,22 @@ struct Removal {
 #[derive(Debug)]
 struct Key {
     versions: Versions,
-    /// The newest version, or the one that was ended.
+    /// The newest version, even if it was deleted.
     record: Record,
-    /// Where the newest version was put, unless it was ended.
+    /// The place of the newest version, unless it was deleted.
     alive: Option<Revision>,
 }
 
 impl Import {
     /// The entry that counts as having granted an imported lease.
-    // In the log a revocation of what entry 0 has granted is a client's, who needs rights for it.
-    // No client's grant is the first entry.
+    // Not 0, because in the log that value marks a client's revocation, which needs permissions. Index 1 is
+    // safe because the first entry is never a client's grant.
     pub(in crate::store) const GRANTED_AT: Index = Index(1);
 
-    /// Of a history that was compacted to this revision; -1 if it never was.
+    /// Starts importing a history that was compacted to this revision, or -1 if it never was.
     ///
     /// # Errors
-    /// When it cannot have been.
+    /// When the revision is out of range.
     pub fn new(compact_revision: i64) -> Result<Self, &'static str> {
         if !(-1..REVISION_MAX).contains(&compact_revision) {
             return Err("a compaction revision that is out of range");
@@ -83,10 +83,10 @@ impl Import {
         })
     }
 
-    /// Adds a lease. All of them come before the first key.
+    /// Adds a lease. All leases must be added before the first key.
     ///
     /// # Errors
-    /// When it has no name, or that of another one.
+    /// When its ID is zero or a duplicate.
     pub fn grant(&mut self, id: LeaseId, ttl: u64, remaining: u64) -> Result<(), &'static str> {
         let lease = Lease { ttl, remaining: remaining.min(ttl), granted_at: Self::GRANTED_AT };
         match id != LeaseId(0) && self.leases.grant(id, lease) {
@@ -95,10 +95,10 @@ impl Import {
         }
     }
 
-    /// A revision at which nothing is left.
+    /// Advances to a revision without adding a change.
     ///
     /// # Errors
-    /// When it comes behind a later one.
+    /// When the revision is out of range or out of order.
     pub fn pass(&mut self, main: i64, sub: i64) -> Result<Revision, &'static str> {
         let sub = u32::try_from(sub).map_err(|_| "a revision with too many changes")?;
         let place = Revision { main, sub };
@@ -140,10 +140,10 @@ impl Import {
         Ok(())
     }
 
-    /// A key was removed at this revision. What was removed before a compaction has left nothing.
+    /// Adds the deletion of a key. A deletion before the compacted revision leaves no trace of the key.
     ///
     /// # Errors
-    /// When there was nothing to be removed.
+    /// When the revision is out of order, or the key does not exist.
     pub fn remove(&mut self, main: i64, sub: i64, key: &[u8]) -> Result<(), &'static str> {
         self.remove_by(main, sub, key, Authorship::default())
     }
@@ -196,10 +196,10 @@ impl Import {
         Ok(())
     }
 
-    /// The store; and how many keys had a lease that does not exist: they have none now.
+    /// Returns the store, and the number of keys that were detached from a lease that does not exist.
     ///
     /// # Errors
-    /// When a revision behind the last compaction has no change.
+    /// When a revision after the last compaction has no change.
     pub fn finish(mut self, slice_keys: usize) -> Result<(Store, u64), DecodeError> {
         let (mut index, mut live_hash) = (KeyIndex::default(), 0_u64);
         while let Some((_, Key { versions, mut record, alive })) = self.keys.pop_first() {

@@ -1,7 +1,7 @@
-//! The history as etcd's file has it: a record for each change, in the order of revisions.
+//! The history in the form of etcd's database file: one record for each change, in revision order.
 //!
-//! A journal is a cursor up to a pinned revision; reading on costs a place. While somebody holds a
-//! [`Pin`], a compaction takes nothing away: it waits.
+//! A journal is a cursor up to a pinned revision, and stores only its position. While a [`Pin`] is held,
+//! compaction waits and frees nothing.
 
 use alloc::vec::Vec;
 
@@ -17,7 +17,7 @@ pub struct Entry<'a> {
     main: i64,
     /// How many changes its transaction had made before.
     sub: usize,
-    /// What was put, or ended.
+    /// The version that was put or deleted.
     record: &'a Record,
     is_removal: bool,
     authorship: Authorship,
@@ -47,7 +47,7 @@ impl Entry<'_> {
         key
     }
 
-    /// How long [`Self::put_value`] is.
+    /// The number of bytes that [`Self::put_value`] appends.
     #[must_use]
     pub fn value_bytes(&self) -> usize {
         let key_bytes = self.record.key().len();
@@ -71,23 +71,23 @@ impl Entry<'_> {
     }
 }
 
-/// A place in the history, on the way to a pinned revision.
+/// A cursor over the history, up to a pinned revision.
 #[derive(Clone, Debug)]
 pub struct Journal {
-    /// The next change: its main revision, and how many changes that has before it.
+    /// The next change: its main revision, and its position within that revision.
     next: (i64, usize),
     last: i64,
 }
 
 impl Journal {
-    /// Everything up to the pin.
+    /// Creates a cursor over all changes up to the pin.
     #[must_use]
     pub fn of(pin: &Pin) -> Self {
         Self { next: (0, 0), last: pin.revision }
     }
 
-    /// Reads on while `take` wants more, as far as `visits` go, which are taken off. True when that
-    /// was everything.
+    /// Passes entries to `take` until it returns false or the budget `visits` runs out. Returns true at the
+    /// end of the journal.
     pub fn advance(
         &mut self,
         store: &Store,

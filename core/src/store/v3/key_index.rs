@@ -1,7 +1,7 @@
-//! From a key to the places of its changes.
+//! Maps each key to the places (revision and sub-revision) of its changes.
 //!
-//! A key's changes are one ascending list of places. A tombstone ends a *generation*: the put
-//! behind it starts again with version 1 and a new `create_revision`.
+//! A key's changes are one ascending list of places. A tombstone ends a *generation*: the next put starts
+//! again with version 1 and a new `create_revision`.
 //!
 //! ```text
 //! put a, put a, put b, delete [a, z), put a      at revisions 2, 3, 4, 5, 6
@@ -10,9 +10,9 @@
 //! b    4 5              one, ended
 //! ```
 //!
-//! Almost every key has one version: that place is kept in the entry itself. Entries lie in pages
-//! of a few dozen neighbours. An entry's key is a handle to the block of its first version, so that
-//! the bytes exist once; compaction, which lets that version go, puts a newer one in its place.
+//! Almost every key has one version, whose place is stored in the entry itself. Entries are grouped in pages
+//! of a few dozen adjacent keys. An entry holds its key as a handle to the key's first version, so that the
+//! bytes are stored once. When compaction frees that version, it substitutes a newer one.
 
 mod page;
 mod versions;
@@ -31,7 +31,7 @@ use super::{Interval, Record, Revision};
 /// Skipping this many pages of deleted keys takes about as long as visiting one key.
 const SKIPPED_PAGES_PER_KEY: usize = if cfg!(test) { 2 } else { 16 };
 
-/// The changes of one key, to be added to: its page counts the keys that are alive.
+/// Mutable access to the changes of one key, which keeps its page's summary up to date.
 #[derive(Debug)]
 pub(super) struct Changes<'a> {
     versions: &'a mut Versions,
@@ -98,8 +98,8 @@ impl Vacancy<'_> {
 /// All keys that have a change in the history.
 ///
 /// # Invariants
-/// - A page lies in the map under a key that is not above its first, and above the last of the page
-///   before. (So the first page takes keys below all others, and its place need not change.)
+/// - A page's map key is at most its first key, and greater than the last key of the previous page. The first
+///   page has the empty map key, so it can take a new lowest key without moving.
 /// - No page is empty.
 #[derive(Debug, Default)]
 pub(super) struct KeyIndex {
@@ -120,14 +120,14 @@ impl KeyIndex {
         self.entry(key).map(|(_, versions)| versions)
     }
 
-    /// The version that names a key, and its changes.
+    /// The record that holds a key's bytes, and the key's changes.
     pub(super) fn entry(&self, key: &[u8]) -> Option<(&Record, &Versions)> {
         let page = self.page(key)?;
         let entry = &page.entries()[page.search(key).ok()?];
         Some((&entry.version, &entry.versions))
     }
 
-    /// The changes of a key, to be added to.
+    /// Mutable access to the changes of a key.
     pub(super) fn changes(&mut self, key: &[u8]) -> Option<Changes<'_>> {
         match self.lookup(key) {
             Lookup::Found(changes) => Some(changes),
@@ -135,7 +135,7 @@ impl KeyIndex {
         }
     }
 
-    /// The version that names a key, to be replaced by another one of that key, and its changes.
+    /// Like `entry`, but the record may be replaced by another version of the same key.
     pub(super) fn entry_mut(&mut self, key: &[u8]) -> Option<(&mut Record, &Versions)> {
         let below = (Bound::Unbounded, Bound::Included(key));
         self.pages.range_mut::<[u8], _>(below).next_back()?.1.entry_mut(key)
@@ -153,7 +153,7 @@ impl KeyIndex {
         }
     }
 
-    /// Adds a key, named by a version of it.
+    /// Adds a new key, whose bytes `version` holds.
     pub(super) fn insert(&mut self, version: Record, versions: Versions) {
         self.keys += KeyCount::of(&version);
         let below = (Bound::Unbounded, Bound::Included(version.key()));
@@ -169,7 +169,7 @@ impl KeyIndex {
         let is_behind = at == page.entries().len();
         let last = self.pages.last_key_value().expect("a page was found");
         if is_behind && last.0.as_ref() <= version.key() {
-            // Keys that come in ascending order leave full pages behind.
+            // Start a new page instead of splitting, so that ascending inserts leave full pages.
             let place = version.key().into();
             self.pages.insert(place, Page::of(version, versions));
             return;
@@ -183,7 +183,7 @@ impl KeyIndex {
         self.pages.insert(middle, upper);
     }
 
-    /// Keys that have a change.
+    /// The number of keys, including deleted ones that are not compacted yet.
     pub(super) fn len(&self) -> usize {
         self.keys.count
     }
@@ -200,7 +200,7 @@ impl KeyIndex {
         Some((self.pages.range_mut::<[u8], _>(below).next_back()?.1, next))
     }
 
-    /// The keys of an interval behind `last`, each as a version that has the key.
+    /// The keys of an interval after `last`, each as a record that holds the key, with its changes.
     pub(super) fn range<'a>(
         &'a self,
         interval: &'a Interval,
@@ -209,8 +209,8 @@ impl KeyIndex {
         self.range_at(interval, last, Revision { main: 0, sub: 0 })
     }
 
-    /// The same without most of the keys that were deleted before `at`. One of those is included now
-    /// and then, so that a caller that counts keys can pause among them.
+    /// Like `range`, but skips most keys that were deleted before `at`. It yields one of them now and then,
+    /// so that a caller with a budget of keys can pause in a long run of them.
     pub(super) fn range_at<'a>(
         &'a self,
         interval: &'a Interval,
@@ -227,7 +227,7 @@ impl KeyIndex {
         entries.flatten().map(|entry| (&entry.version, &entry.versions))
     }
 
-    /// [`Self::range_at`], with the changes of each key to be added to.
+    /// [`Self::range_at`], with mutable access to the changes of each key.
     pub(super) fn range_mut<'a>(
         &'a mut self,
         interval: &'a Interval,
@@ -246,13 +246,13 @@ impl KeyIndex {
         changes.flatten()
     }
 
-    /// How many keys of an interval have no tombstone behind their last put, and how many pages
-    /// had to be asked; none if those would be more than `pages_max`.
+    /// The number of keys in an interval whose newest change is a put, and the number of pages read. `None`
+    /// if that takes more than `pages_max` pages.
     pub(super) fn count(&self, interval: &Interval, pages_max: usize) -> Option<(usize, usize)> {
         self.sum(interval, pages_max, Page::alive_among, Page::alive)
     }
 
-    /// The same for the keys that a read at an older revision visits: deleted ones too.
+    /// Like `count`, for the keys that a read at an older revision visits, which include deleted ones.
     pub(super) fn count_visited(
         &self,
         interval: &Interval,
@@ -290,12 +290,12 @@ impl KeyIndex {
         Some((count, asked))
     }
 
-    /// How many keys have no tombstone behind their last put.
+    /// The number of keys whose newest change is a put.
     pub(super) fn alive(&self) -> usize {
         self.pages.values().map(Page::alive).sum()
     }
 
-    /// Where the page lies that a range from `start` on begins in.
+    /// The map key of the page in which a range from `start` begins.
     fn first_page(&self, start: Bound<&[u8]>) -> Bound<&[u8]> {
         let (Bound::Included(key) | Bound::Excluded(key)) = start else { return Bound::Unbounded };
         let mut below = self.pages.range::<[u8], _>((Bound::Unbounded, Bound::Included(key)));
@@ -320,8 +320,8 @@ impl KeyIndex {
         }
     }
 
-    /// Shows each key of the page that holds `place` to `keeps`, and lets go of those that it does
-    /// not want. A place in the next page; none behind the last.
+    /// Removes the keys that `keeps` rejects from the page that covers the key `place`. Returns the map key
+    /// of the next page, or `None` after the last.
     pub(super) fn sweep(
         &mut self,
         place: &[u8],
@@ -336,7 +336,7 @@ impl KeyIndex {
         let next = behind.next().map(|(next, _)| next.clone());
         if entries == 0 {
             self.pages.remove(&place);
-            // The first page's place takes keys below all others: the next page moves there.
+            // The first page must have the empty map key, so the next page takes it over.
             if place.is_empty()
                 && let Some(page) = next.as_deref().and_then(|next| self.pages.remove(next))
             {
@@ -392,7 +392,7 @@ fn visited(page: &Page, number: usize, bounds: Bounds<'_>, at: Revision) -> Opti
     within(page, bounds.0, bounds.1).map(|all| all.start.max(all.end - 1)..all.end)
 }
 
-/// Which entries of a page lie between two bounds; none if it begins behind the second.
+/// The entries of a page between two bounds. `None` if the page begins after `end`.
 fn within(page: &Page, start: Bound<&[u8]>, end: Bound<&[u8]>) -> Option<Range<usize>> {
     let above = |key: &[u8]| page.search(key).map_or_else(|at| at, |at| at + 1);
     let from = |key: &[u8]| page.search(key).unwrap_or_else(|at| at);
@@ -421,7 +421,7 @@ pub(super) fn contains(interval: &Interval, key: &[u8]) -> bool {
 /// Where a range begins and ends.
 type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
-/// An interval's bounds as a map wants them; none for an empty interval.
+/// The bounds of an interval, resumed after `last`. `None` for an empty interval.
 fn bounds<'a>(interval: &'a Interval, last: Option<&'a Record>) -> Option<Bounds<'a>> {
     let (start, end): (&[u8], _) = match interval {
         Interval::Key(key) => (key, Bound::Included(key.as_ref())),

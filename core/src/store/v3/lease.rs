@@ -1,12 +1,11 @@
-//! Leases: names with a time to live, and the keys that end with them.
+//! The replicated state of leases, and the keys attached to them.
 //!
-//! What is replicated of a lease is its name, its time, the entry that granted it, and perhaps what it
-//! had left at some moment. When its time is up only the leader knows, who then revokes it through
-//! the log like anybody else.
+//! A lease's ID, TTL, granting log index and last checkpointed remaining TTL are replicated. Only the leader
+//! knows when it expires, and then revokes it through the log, as a client would.
 //!
-//! A key has the lease of its newest version. A lease holds handles to these versions, so that a
-//! revocation finds its keys without a search: it takes them along as they are, and ends them in
-//! slices (module `removal`). They are no part of a checkpoint, but found again among its keys.
+//! A key belongs to the lease of its newest version. A lease holds handles to these versions, so a revocation
+//! needs no search: it takes over the set, and deletes the keys in slices (module `removal`). The sets are
+//! not stored in a checkpoint, but are rebuilt from its keys.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::borrow::Borrow;
@@ -19,37 +18,37 @@ use crate::paged_map::PagedMap;
 use crate::raft::Index;
 use crate::store::hash;
 
-/// What a lease costs, with the clock that watches it.
+/// The estimated memory of a lease, including its entry in the leader's lease clock.
 const LEASE_BYTES: u64 = 256;
 
-/// A lease, but for its keys.
+/// A lease without its keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lease {
     /// How long it lives after it was granted or kept alive, in seconds.
     pub ttl: u64,
-    /// What it had left at its last checkpoint, in seconds, rounded up. Zero if there was none since
-    /// it was granted or kept alive.
+    /// The remaining TTL at its last checkpoint, in seconds, rounded up. Zero if there has been no checkpoint
+    /// since it was granted or renewed.
     pub remaining: u64,
-    /// The entry that granted it: tells it from another one that had the same name.
+    /// The index of the entry that granted it, which distinguishes leases that reuse an ID.
     pub granted_at: Index,
 }
 
-/// All leases by their names; cheap to copy.
+/// All leases by ID. Cloning it is cheap.
 pub(in crate::store) type LeaseTable = PagedMap<LeaseId, Lease>;
 
-/// What a leader says that a lease has left.
+/// The remaining TTL of a lease, as the leader records it in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseCheckpoint {
-    /// Its name.
+    /// The lease ID.
     pub lease: LeaseId,
-    /// The entry that granted it: another one may have its name when this is applied.
+    /// The index of the entry that granted it, since the ID may be reused before this is applied.
     pub granted_at: Index,
-    /// See [`Lease::remaining`]; zero takes the last checkpoint back.
+    /// See [`Lease::remaining`]. Zero clears the last checkpoint.
     pub remaining: u64,
 }
 
 impl Lease {
-    /// What a new leader gives it, in seconds.
+    /// The TTL with which a new leader restarts the lease, in seconds.
     pub(crate) fn inherited_ttl(&self) -> u64 {
         if self.remaining > 0 { self.remaining } else { self.ttl }
     }
@@ -59,8 +58,8 @@ impl Lease {
         if self.remaining > 0 { hash::of_pair(hash, self.remaining) } else { hash }
     }
 
-    /// Its layout in the state's checkpoints. What it has left, if that is known, stands in front,
-    /// behind the one name that no lease has.
+    /// Encodes the lease for a checkpoint of the state. A remaining TTL, if there is one, comes first, marked
+    /// by the invalid lease ID 0.
     pub(super) fn write(&self, id: LeaseId, out: &mut impl Write) {
         if self.remaining > 0 {
             out.put_i64(0);
@@ -82,7 +81,7 @@ impl Lease {
     }
 }
 
-/// A version that attaches its key. They are ordered by their keys.
+/// The version that attaches a key to a lease, ordered by key.
 #[derive(Debug)]
 struct Attached(Record);
 
@@ -112,8 +111,8 @@ impl PartialEq for Attached {
 
 impl Eq for Attached {}
 
-/// The keys of a lease, in byte order. Those that a pending removal has ended may still be there.
-/// The number counts how often a key was detached.
+/// The keys of a lease in byte order, and the number of detachments so far. Keys that a pending removal has
+/// deleted may still be included.
 #[derive(Debug, Default)]
 pub(super) struct Keys(BTreeSet<Attached>, u64);
 
@@ -147,9 +146,10 @@ impl Keys {
 /// All leases.
 ///
 /// # Invariants
-/// - A key that is alive and has a lease is among the keys of that lease, and of no other.
-/// - `table` and `keys` have the same names.
-/// - `hash` is the sum of the hashes of all leases, and `list_bytes` that of their lengths in a list.
+/// - A live key with a lease is among the keys of that lease, and of no other.
+/// - `table` and `keys` have the same IDs.
+/// - `hash` is the sum of the hashes of all leases, and `list_bytes` is their encoded size in a lease list
+///   response.
 #[derive(Debug, Default)]
 pub(super) struct Leases {
     table: LeaseTable,
@@ -163,7 +163,7 @@ impl Leases {
         self.table.get(id)
     }
 
-    /// All of them, by their names.
+    /// All leases, in order of ID.
     pub(super) fn iter(&self) -> impl Iterator<Item = (LeaseId, &Lease)> {
         self.table.behind(None)
     }
@@ -173,7 +173,7 @@ impl Leases {
         &self.table
     }
 
-    /// Their names as they are now.
+    /// A point-in-time list of all lease IDs.
     pub(super) fn list(&self) -> LeaseList {
         LeaseList::by_name(self.table.clone(), self.list_bytes)
     }
@@ -192,7 +192,7 @@ impl Leases {
         self.keys.len() as u64 * LEASE_BYTES
     }
 
-    /// Adds a lease without keys. False if there is one of that name.
+    /// Adds a lease without keys. Returns false if the ID is taken.
     pub(super) fn grant(&mut self, id: LeaseId, lease: Lease) -> bool {
         if self.keys.contains_key(&id) {
             return false;
@@ -204,14 +204,14 @@ impl Leases {
         true
     }
 
-    /// Adds a lease, or changes its terms and keeps its keys.
+    /// Adds a lease, or replaces it and keeps its keys.
     pub(super) fn set(&mut self, id: LeaseId, lease: Lease) {
         let keys = self.end(id).unwrap_or_default();
         self.grant(id, lease);
         self.keys.insert(id, keys);
     }
 
-    /// Notes what a lease has left, if it is still there.
+    /// Records the remaining TTL of a lease, if the lease still exists.
     pub(super) fn checkpoint(&mut self, checkpoint: LeaseCheckpoint) {
         let LeaseCheckpoint { lease: id, granted_at, remaining } = checkpoint;
         let Some(&old) = self.get(id).filter(|old| old.granted_at == granted_at) else { return };
@@ -220,7 +220,7 @@ impl Leases {
         self.hash = self.hash.wrapping_sub(old.hash(id)).wrapping_add(new.hash(id));
     }
 
-    /// The lease is no more. What becomes of its keys is the caller's business.
+    /// Removes a lease, and returns its keys without deleting them.
     pub(super) fn end(&mut self, id: LeaseId) -> Option<Keys> {
         let lease = self.table.remove(id)?;
         self.hash = self.hash.wrapping_sub(lease.hash(id));
@@ -233,7 +233,7 @@ impl Leases {
         record.lease() == 0 || self.keys.contains_key(&LeaseId(record.lease()))
     }
 
-    /// A version was put, or loaded, and is alive. False if its lease does not exist.
+    /// Attaches a live version to its lease, if it has one. Returns false if that lease does not exist.
     pub(super) fn attach(&mut self, record: &Record) -> bool {
         if record.lease() == 0 {
             return true;
@@ -242,8 +242,8 @@ impl Leases {
         lease.map(|keys| drop(keys.0.replace(Attached(record.clone())))).is_some()
     }
 
-    /// A version was ended. Its key may have been attached anew, and its lease may be gone, or
-    /// another one have its name.
+    /// Detaches a version that was overwritten or deleted. Does nothing if a newer version has been attached
+    /// since, or if the lease was revoked, even if its ID is in use again.
     pub(super) fn detach(&mut self, record: &Record) {
         if record.lease() == 0 {
             return;
@@ -273,7 +273,7 @@ impl Leases {
         Some((self.get(id)?.granted_at, self.keys.get(&id)?.1))
     }
 
-    /// The keys of a lease behind `last`, each as the version that attaches it.
+    /// The keys of a lease after `last`, each as the version that attaches it.
     pub(super) fn keys(&self, id: LeaseId, last: Option<&Record>) -> impl Iterator<Item = &Record> {
         let keys = self.keys.get(&id);
         keys.into_iter().flat_map(move |keys| keys.behind(last))
@@ -286,7 +286,7 @@ impl Leases {
         keys.0.range::<[u8], _>(behind).next().map(|attached| attached.0.key())
     }
 
-    /// Drops about as many leases and handles. Whether none is left.
+    /// Drops about `limit` leases and handles. Returns whether none is left.
     pub(super) fn dismantle(&mut self, limit: usize) -> bool {
         for _ in 0..limit {
             let Some(mut last) = self.keys.last_entry() else { return self.table.dismantle(limit) };

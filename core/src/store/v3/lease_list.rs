@@ -1,8 +1,8 @@
-//! The names of all leases at one moment, for an answer that is encoded as it is taken.
+//! A point-in-time list of all lease IDs, for a response that is encoded as the client reads it.
 //!
-//! Nobody can walk over a million of them at once, neither to copy them nor to find out how long the
-//! answer will be. So a list shares the pages of the map that it is made of, and whoever keeps such a
-//! map adds up the length as leases come and go.
+//! Visiting a million leases at once, to copy them or to compute the response's length, would stall the event
+//! loop. A list therefore shares the pages of its source map, and the owner of that map keeps a running total
+//! of the length.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -13,7 +13,7 @@ use crate::codec::varint_bytes;
 use crate::paged_map::PagedMap;
 use crate::time::Instant;
 
-/// Names of leases. It stays as it is while they are granted, kept alive and revoked.
+/// A list of lease IDs that later grants, renewals and revocations do not change.
 #[derive(Clone, Debug)]
 pub struct LeaseList {
     order: Order,
@@ -23,7 +23,7 @@ pub struct LeaseList {
 #[derive(Clone, Debug)]
 enum Order {
     ByName(LeaseTable),
-    /// A few whose time is up, and then the others.
+    /// The few expired leases that are being revoked, and then the others in order of expiry.
     ByEnd(Vec<LeaseId>, PagedMap<(Instant, LeaseId), ()>),
 }
 
@@ -33,7 +33,7 @@ impl LeaseList {
         Self { order: Order::ByName(table), message_bytes }
     }
 
-    /// The same, for a leader, who knows when they end.
+    /// Like `by_name`, but in order of expiry, which only the leader knows.
     pub(crate) fn by_end(
         ended: Vec<LeaseId>,
         due: PagedMap<(Instant, LeaseId), ()>,
@@ -57,14 +57,13 @@ impl LeaseList {
         self.len() == 0
     }
 
-    /// How long they are as a list of `etcdserverpb.LeaseStatus` in a message, each with what stands
-    /// in front of it.
+    /// The encoded size as a repeated `etcdserverpb.LeaseStatus` field, including tags and lengths.
     #[must_use]
     pub fn message_bytes(&self) -> usize {
         self.message_bytes
     }
 
-    /// How much memory it keeps at most: if every lease changes before it is read.
+    /// The most memory that the list can keep alive, which it does if every lease changes before it is read.
     #[must_use]
     pub fn held_bytes(&self) -> usize {
         match &self.order {
@@ -97,7 +96,7 @@ impl FromIterator<LeaseId> for LeaseList {
 }
 
 impl LeaseId {
-    /// What it adds to [`LeaseList::message_bytes`]: a key, a length, and itself as a field.
+    /// Its share of [`LeaseList::message_bytes`]: a tag, a length, and the ID field.
     pub(crate) fn message_bytes(self) -> usize {
         2 + if self.0 == 0 { 0 } else { 1 + varint_bytes(self.0.cast_unsigned()) }
     }

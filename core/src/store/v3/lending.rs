@@ -1,9 +1,9 @@
-//! The records of long answers, which readers may keep for as long as they like.
+//! Limits the memory that is *lent* to large responses, which clients may read arbitrarily slowly.
 //!
-//! A long answer is a list of handles, eight bytes for a record, that goes as its reader takes it.
-//! Who asks again and again and takes nothing would have ever more of them gathered. So a long read
-//! is begun only while few are under way and little is lent; the others wait, and hold nothing but
-//! their request. Each size class has its own queue, so a list never waits for much longer ones.
+//! A large response is a list of record handles that is freed as the client reads it. A client that keeps
+//! sending requests and reads nothing would accumulate such lists without limit. A long read therefore starts
+//! only while few are running and little is lent. The others wait, and hold only their request. Each size
+//! class has its own queue, so a read never waits behind much longer ones.
 
 use alloc::collections::VecDeque;
 use alloc::rc::Rc;
@@ -15,26 +15,27 @@ use super::reading::Reading;
 use super::{Queued, Record, Records, Revision};
 use crate::store::WorkId;
 
-/// Blocks of answers above which no long read is begun: 32 MiB of handles.
+/// No long read starts while this many blocks are lent. That is about four million handles.
 const LENT_MAX: usize = 1_024;
-/// The same for the reads of a request that has begun: beyond it, the request is given up.
+/// The limit for the further reads of a request that has started. At this limit, the request is aborted.
 const LENT_ALONE_MAX: usize = 4 * LENT_MAX;
 /// The most slices that a request of each size class takes. The last class has no bound.
 const CLASS_SLICES: [usize; 2] = [16, 128];
 /// Long reads of one size class that run side by side.
 const READS_AT_ONCE: usize = 8;
-/// How many blocks of answers a slice looks at to find one that came back.
+/// The most lent blocks that one slice examines to find one that can be freed.
 const LENT_PER_SLICE: usize = 16;
 
-/// What is lent, and who waits until some of it came back.
+/// The lent blocks, and the reads that wait to start.
 ///
 /// # Invariants
-/// - A read that waits has gathered nothing.
+/// - A waiting read holds no records.
 #[derive(Debug, Default)]
 pub(super) struct Lending {
-    /// The blocks of long answers. Somebody may still be reading them; the last handle is here.
+    /// A handle to each block of a large response. It outlives the response, so that blocks are freed here,
+    /// one at a time.
     lent: VecDeque<Rc<Vec<Record>>>,
-    /// A block came back when it was looked at last: others may have.
+    /// The last `reclaim` freed a block, so there may be more to free.
     is_reclaiming: bool,
     queues: [ReadQueue; CLASS_SLICES.len() + 1],
 }
@@ -75,7 +76,7 @@ impl Lending {
         largest.filter(|_| self.lent.len() >= LENT_ALONE_MAX)
     }
 
-    /// A read that was begun is over.
+    /// Records that a running read has finished.
     pub(super) fn ended(&mut self, work: WorkId) {
         let ended = self.queues.iter_mut().find_map(|queue| {
             queue.running.remove(queue.running.iter().position(|it| *it == work)?)
@@ -83,17 +84,17 @@ impl Lending {
         assert!(ended.is_some(), "a read that ends has begun");
     }
 
-    /// Nobody waits for these reads any more.
+    /// Drops the waiting reads of a cancelled request.
     pub(super) fn cancel(&mut self, work: WorkId) {
         self.queues.iter_mut().for_each(|queue| queue.remove(work));
     }
 
-    /// These go into an answer.
+    /// Tracks the blocks of records that go into a response.
     pub(super) fn lend(&mut self, records: &Records) {
         self.lent.extend(records.full().iter().cloned());
     }
 
-    /// Drops a block of an answer that was sent, or that nobody waits for any more.
+    /// Frees at most one block whose response was sent or cancelled.
     pub(super) fn reclaim(&mut self) {
         self.is_reclaiming = false;
         for _ in 0..self.lent.len().min(LENT_PER_SLICE) {
@@ -106,7 +107,7 @@ impl Lending {
         }
     }
 
-    /// Whether there is something to do: to begin, or to take back.
+    /// Whether a read can start, or a block may be ready to be freed.
     pub(super) fn has_work(&self) -> bool {
         self.is_reclaiming || self.queues.iter().any(|queue| self.has_next(queue))
     }
@@ -116,7 +117,7 @@ impl Lending {
         !self.lent.is_empty()
     }
 
-    /// Whether reads wait for nothing but readers who keep their answers.
+    /// Whether reads are waiting only because clients have not read earlier responses.
     pub(super) fn is_starved(&self) -> bool {
         self.waiting() > 0
             && self.queues.iter().all(|queue| queue.running.is_empty() && !self.has_next(queue))
@@ -127,7 +128,7 @@ impl Lending {
         self.queues.iter().map(ReadQueue::len).sum()
     }
 
-    /// Whether a read that waits is of the state before a place.
+    /// Whether a waiting read needs the state before this place.
     pub(super) fn reads_before(&self, place: Revision) -> bool {
         self.queues.iter().flat_map(ReadQueue::readings).any(|reading| reading.at() < place)
     }
@@ -136,7 +137,8 @@ impl Lending {
         queue.first().is_some_and(|work| self.has_place(queue, work))
     }
 
-    /// A response is sent once all its reads are done, so they do not wait for what the first one holds.
+    /// Whether a read may start. A request that has started is exempt from `LENT_MAX`, because its blocks
+    /// cannot be freed until all its reads are done.
     fn has_place(&self, queue: &ReadQueue, work: WorkId) -> bool {
         let is_free = self.lent.len() < LENT_MAX || queue.begun == Some(work);
         queue.running.len() < READS_AT_ONCE && is_free

@@ -1,8 +1,8 @@
 //! The v3 store: a multi-version map of keys to values.
 //!
-//! Every write makes a new *version* of a key; nothing is overwritten. One counter, the main
-//! *revision*, numbers the transactions that change something, and each version knows the revision
-//! that made it, so that the store can be read as it was at any revision since the last compaction.
+//! Every write makes a new *version* of a key, and nothing is overwritten. One counter, the main *revision*,
+//! numbers the transactions that change something. Each version records its revision, so the store can be
+//! read at any revision since the last compaction.
 //!
 //! ```text
 //! revision   2: put a=1   3: put a=2   4: delete a   5: put a=3
@@ -11,22 +11,26 @@
 //! key index  a -> 2 3 4 | 5
 //! ```
 //!
-//! A request meets the parts in this order: `txn` (is it nonsense?), `evaluation` (what does it do,
-//! and does it fail?) with `decision` (which list of a transaction is taken), `content` (history
-//! and key index, changed together, and with them the keys of each `lease`), and `assembly` where
-//! parts of its answer come later. `compaction` lets go of the past; `snapshot` writes the store down
-//! and reads it back. Large versions lie in the shared blocks of the `arena`.
+//! The *place* of a change is its `Revision`: the main revision and the operation within it. A *removal* is
+//! one operation that deletes keys. Its tombstones *end* their versions.
 //!
-//! **Nothing here takes long.** A call visits at most as many keys as one slice allows. What needs
-//! more is worked off by [`Store::work`], and does not hold up what comes later:
-//! - a read is pinned to a place in the history, and later writes do not move it;
-//! - a removal takes effect as a whole at its place, and is carried out key by key later (module
-//!   `removal`);
-//! - only conditions over many keys, and the search for the first key that a removal can end,
-//!   have to be finished before the next write is applied ([`Store::is_blocked`]).
+//! A request passes through the modules in this order: `txn` (static validation), `evaluation` (checks and
+//! execution) with `decision` (which branch of a transaction is taken), `content` (the history and the key
+//! index, and with them the keys of each `lease`), and `assembly` if parts of the response come later.
+//! `compaction` frees old revisions, and `snapshot` serializes and loads the store. Large versions are stored
+//! in the shared blocks of the `arena`.
 //!
-//! **The invariant**: answers, revisions and hashes are a function of the sequence of writes. Where
-//! work was cut into slices can never be seen.
+//! **No call takes long.** A call visits at most one slice of keys. A parameter `keys: &mut usize` is what
+//! remains of that budget. Longer work continues in [`Store::work`], and mostly does not block later
+//! requests:
+//!
+//! - A read is pinned to a place in the history, so later writes do not affect it.
+//! - A removal takes effect atomically at its place, and its tombstones are written later (module `removal`).
+//! - Conditions over many keys, and the search for the first key that a removal deletes, do have to finish
+//!   before the next write is applied ([`Store::is_blocked`]).
+//!
+//! **Invariant**: responses, revisions and hashes are a function of the sequence of writes. Slice boundaries
+//! are never observable.
 
 mod adoption;
 mod arena;
@@ -128,12 +132,12 @@ use pins::Pins;
 /// The outcome of a request that is finished.
 pub type Finished = Result<Answer, Error>;
 
-/// The store.
+/// The v3 store.
 ///
 /// # Invariants
 /// - While a write is blocked, no other is applied.
-/// - Every task either fills a hole of an assembly, or is a removal, which goes on for its own
-///   sake, or a read that was cancelled and lets go of what it has gathered.
+/// - Every task works towards a response, except for removals and compaction hashes, which finish regardless,
+///   and cancelled reads, which only release their records.
 #[derive(Debug)]
 pub struct Store {
     content: Content,
@@ -142,12 +146,12 @@ pub struct Store {
     tasks: VecDeque<Queued>,
     rotation: rotation::Rotation,
     assemblies: BTreeMap<WorkId, Assembly>,
-    /// What long answers hold, and the long reads that wait for some of it.
+    /// The memory that large responses hold, and the long reads that wait to start.
     lending: Lending,
-    /// A snapshot is being written: nothing that it may come to goes meanwhile.
+    /// A snapshot is being written, so no sweep may start.
     is_written_down: bool,
-    /// One was to be begun when that could not be: no sweep begins before it had another chance. Who
-    /// compacts again and again could keep it off for ever.
+    /// A snapshot could not start, and gets another chance before the next sweep. Otherwise repeated
+    /// compactions could starve it.
     awaits_snapshot: bool,
     pins: Pins,
     /// Shared with each [`KeptRevision`] of this history.
@@ -197,20 +201,20 @@ impl Store {
         }
     }
 
-    /// How many keys were looked at, or changed, by what had just been asked. Whoever serves that makes a
-    /// pause when it was many.
+    /// A running count of the keys that requests have visited in their first slice. Callers use its growth to
+    /// limit the work of a turn.
     #[must_use]
     pub fn visited(&self) -> u64 {
         self.visited
     }
 
-    /// Something was done that is as much work as so many keys.
+    /// Adds work to `visited`, measured in keys.
     pub fn visit(&mut self, keys: usize) {
         self.visited += keys as u64;
     }
 
-    /// From now on the hash of what a compaction takes is remembered as it was before: members compare
-    /// these. (Not while the log is replayed at a start, as in etcd.)
+    /// From now on, each compaction first records a hash of the history, for members to compare. As in etcd,
+    /// this is off while the log is replayed at startup.
     pub fn remember_hashes(&mut self) {
         self.content.remembered.is_on = true;
     }
@@ -221,31 +225,31 @@ impl Store {
         self.content.compaction.drop_deleted_values(&self.content.history);
     }
 
-    /// Whether something is left that a compaction has made superfluous.
+    /// Whether compacted versions remain to be freed.
     #[must_use]
     pub fn is_compacting(&self) -> bool {
         !self.content.compaction.is_done(self.compact_revision())
     }
 
-    /// A snapshot is to be begun. Whether it has to wait: while `is_blocked`, or until the sweep is over
-    /// that is under way. The next one waits for it then.
+    /// Returns whether a snapshot has to wait, because `is_blocked` is set or a sweep is running. If so, the
+    /// next sweep lets the snapshot go first.
     pub(super) fn awaits_snapshot(&mut self, is_blocked: bool) -> bool {
         self.awaits_snapshot = is_blocked || self.content.compaction.is_under_way();
         self.awaits_snapshot
     }
 
-    /// A snapshot of the store is being written, or is no more: while it is, nothing goes.
+    /// Sets whether a snapshot is being written. While one is, compaction frees nothing.
     pub(super) fn keep_for_snapshot(&mut self, is_written: bool) {
         self.is_written_down = is_written;
     }
 
-    /// Whether [`Self::work`] may find memory to give back, though it has nothing to do.
+    /// Whether [`Self::work`] may find memory to free, even if it has no other work.
     #[must_use]
     pub fn has_lent(&self) -> bool {
         self.lending.has_lent() || self.content.arena.waits_for_readers()
     }
 
-    /// Whether long reads wait, and will for as long as others keep their answers.
+    /// Whether long reads are waiting only because clients have not read earlier responses.
     #[must_use]
     pub fn is_starved(&self) -> bool {
         self.lending.is_starved()
@@ -263,7 +267,7 @@ impl Store {
         self.blocked.is_some()
     }
 
-    /// Adds a watcher: from now on [`Self::take_hits`] tells when something changes for him.
+    /// Adds a watcher. From now on, [`Self::take_hits`] reports changes in its interval.
     pub fn watch(&mut self, watcher: Watcher, interval: impl Into<Arc<Interval>>) {
         let newest = self.revision();
         self.content.watches.add(watcher, interval.into(), newest);
@@ -279,7 +283,7 @@ impl Store {
         self.content.watches.leave(stream);
     }
 
-    /// The watchers behind one, with what they watch; all of them if there is none.
+    /// The watchers after `last`, or all of them for `None`, each with its interval.
     pub fn watchers_behind(
         &self,
         last: Option<Watcher>,
@@ -293,29 +297,29 @@ impl Store {
         self.content.watches.len()
     }
 
-    /// Who has something to read since he was told last, each stream's together. It moves
+    /// Takes the notifications for watchers with new changes, grouped by stream, and advances
     /// [`Self::shown_revision`].
     pub fn take_hits(&mut self) -> Vec<Hit> {
         let newest = self.revision();
-        // Removals of many keys are carried out bit by bit.
+        // A revision is incomplete while its removal is pending.
         let pending = self.content.removals.first();
         let complete = pending.map_or(newest, |place| place.main - 1);
         self.content.watches.take_hits(complete, newest)
     }
 
-    /// Tells all watchers to look again: they may have been shown nothing for a while.
+    /// Notifies all watchers, because they may have missed notifications.
     pub fn hit_all(&mut self) {
         let newest = self.revision();
         self.content.watches.hit_all(newest);
     }
 
-    /// Takes another store's place: its watchers go on here from where they were.
+    /// Takes over the watchers of the store that this one replaces. They continue from their positions.
     pub(super) fn succeed(&mut self, before: &mut Self) {
         self.content.watches = core::mem::take(&mut before.content.watches);
         self.hit_all();
     }
 
-    /// Drops a slice of a store that nobody needs any more. Whether nothing large is left.
+    /// Frees one slice of a discarded store. Returns whether the rest is cheap to drop.
     pub(super) fn dismantle(&mut self) -> bool {
         let Content { index, history, leases, arena, .. } = &mut self.content;
         index.dismantle(self.slice_keys)
@@ -343,7 +347,7 @@ impl Store {
         self.content.history.bytes() + self.content.leases.bytes()
     }
 
-    /// Notes what leases have left. Takes no revision.
+    /// Records the remaining TTLs of leases. This creates no revision.
     pub(super) fn checkpoint_leases(&mut self, checkpoints: &[LeaseCheckpoint]) {
         checkpoints.iter().for_each(|checkpoint| self.content.leases.checkpoint(*checkpoint));
         self.visit(checkpoints.len());
@@ -355,29 +359,29 @@ impl Store {
         self.content.leases.len()
     }
 
-    /// A lease, if there is one of that name.
+    /// The lease with this ID, if it exists.
     #[must_use]
     pub fn lease(&self, id: LeaseId) -> Option<&Lease> {
         self.content.leases.get(id)
     }
 
-    /// The leases behind a name, by their names; all of them if there is none.
+    /// The leases after `last`, or all of them for `None`, in order of ID.
     pub fn leases(&self, last: Option<LeaseId>) -> impl Iterator<Item = (LeaseId, &Lease)> {
         self.lease_table().behind(last)
     }
 
-    /// The names of all leases as they are now, in their order.
+    /// A point-in-time list of all lease IDs, in ascending order.
     pub(crate) fn list_leases(&self) -> LeaseList {
         self.content.leases.list()
     }
 
-    /// All leases, for whoever wants to keep them as they are now.
+    /// The table of all leases, which is cheap to clone for a point-in-time view.
     pub(super) fn lease_table(&self) -> &LeaseTable {
         self.content.leases.table()
     }
 
-    /// The first key from `key` on that a lease has, if there is one. While [`Self::has_removals`] it
-    /// may be one that it had.
+    /// The first key at or after `key` that is attached to a lease. While [`Self::has_removals`] is true, it
+    /// may be a deleted key.
     pub(super) fn attached_from(&self, lease: LeaseId, key: &[u8]) -> Option<&[u8]> {
         self.content.leases.attached_from(lease, key)
     }
@@ -399,7 +403,7 @@ impl Store {
         self.content.index.len()
     }
 
-    /// What this member was asked for.
+    /// This member's operation counters.
     #[must_use]
     pub fn statistics(&self) -> Statistics {
         self.content.statistics

@@ -1,11 +1,10 @@
-//! Who keeps the past from going: the registry of pins.
+//! The registry of pins, which keep compaction from freeing history.
 //!
-//! While somebody holds a [`Pin`], a compaction takes nothing away: it waits. So each pin has an
-//! owner, a deadline that its holder moves by making progress, and a bound on what the store may grow
-//! meanwhile. One that is past either is revoked as soon as somebody waits for it, whatever its
-//! holder does.
+//! While a [`Pin`] is held, compaction waits and frees nothing. Each pin therefore has an owner, a deadline
+//! that the holder extends by making progress, and a limit on how much the store may grow. A pin that exceeds
+//! either is revoked as soon as it blocks a compaction or another pin.
 //!
-//! Long reads and checkpoints need no pin: the member itself works them off, at its own pace.
+//! Long reads and checkpoints need no pin, because their progress does not depend on a client.
 
 use alloc::rc::{Rc, Weak};
 use alloc::vec::Vec;
@@ -14,24 +13,24 @@ use core::cell::{Cell, RefCell};
 use super::Store;
 use crate::time::{Duration, Instant};
 
-/// So many pins are given out at a time.
+/// The most pins at one time.
 const PINS_MAX: usize = 16;
-/// And so many to one owner.
+/// The most pins of one owner.
 const PINS_PER_OWNER_MAX: usize = PINS_MAX / 2;
 /// How long a pin is safe after it was taken or extended.
 const PIN_TIME: Duration = Duration::from_secs(10);
-/// How much the store may grow under a pin, beside a half of what it was.
+/// The store may grow by this much, plus half of its size, while a pin is held.
 const GROWN_BYTES_MAX: u64 = 64 << 20;
 
-/// Keeps everything that the store holds of its past, until it is dropped or revoked.
+/// Keeps the store's whole history from being freed, until it is dropped or revoked.
 #[derive(Debug)]
 pub struct Pin {
     terms: Rc<Terms>,
-    /// The newest revision at that time.
+    /// The store's revision when the pin was taken.
     pub revision: i64,
-    /// Reads below it failed; -1 if the store was never compacted.
+    /// The compacted revision when the pin was taken, or -1 if the store was never compacted.
     pub compact_revision: i64,
-    /// The last compaction that was carried out; the other one may still wait.
+    /// The revision up to which compacted versions had been freed. It may lag behind `compact_revision`.
     pub swept_revision: i64,
 }
 
@@ -44,19 +43,19 @@ struct Terms {
 }
 
 impl Pin {
-    /// Its holder has made progress: it is safe for ten more seconds.
+    /// Moves the deadline to ten seconds from now. The holder calls this when it makes progress.
     pub fn extend(&self, now: Instant) {
         self.terms.deadline.set(now + PIN_TIME);
     }
 
-    /// Whether the store has taken it back.
+    /// Whether the store has revoked the pin.
     #[must_use]
     pub fn is_revoked(&self) -> bool {
         self.terms.is_revoked.get()
     }
 }
 
-/// The pins that were given out. In a cell, for they are taken by who may only look at the store.
+/// The outstanding pins. They are in a cell because pins are taken through a shared reference to the store.
 #[derive(Debug, Default)]
 pub(super) struct Pins(RefCell<Vec<Weak<Terms>>>);
 
@@ -71,9 +70,10 @@ impl Pins {
 }
 
 impl Store {
-    /// Keeps the history as it is for an owner: a client's connection, by its number. None while parts
-    /// of it are on their way (keys that a removal has yet to end, or a compaction to take), while he or
-    /// others have many, and if a compaction waits for them: it has its turn first.
+    /// Pins the history for `owner`, the number of a client connection.
+    ///
+    /// Returns `None` while a write, removal or sweep is in progress, or if there are too many pins. It also
+    /// does so while a compaction waits for existing pins, so that new pins cannot starve it.
     #[must_use]
     pub fn pin(&self, owner: u64, now: Instant) -> Option<Pin> {
         let compaction = &self.content.compaction;
@@ -99,14 +99,15 @@ impl Store {
         })
     }
 
-    /// Whether a pin holds this store. It may be revoked, or of a store whose place this one took.
+    /// Whether a pin holds this store. False if it was revoked, or belongs to a store that this one has
+    /// replaced.
     #[must_use]
     pub fn is_held_by(&self, pin: &Pin) -> bool {
         self.pins.count(|terms| Rc::ptr_eq(terms, &pin.terms)) > 0
     }
 
-    /// Revokes the pins that are past their deadline or their bound, and keep a compaction waiting or
-    /// leave no room for another one.
+    /// Revokes the pins that exceed their deadline or growth limit, if they block a compaction or leave no
+    /// room for another pin.
     pub(crate) fn revoke_pins(&mut self, now: Instant) {
         for pin in self.pins.0.borrow().iter().filter_map(Weak::upgrade) {
             let is_overdue = now >= pin.deadline.get() || self.bytes() > pin.store_bytes_max;
@@ -116,7 +117,7 @@ impl Store {
         self.pins.0.get_mut().retain(|pin| pin.upgrade().is_some_and(|pin| !pin.is_revoked.get()));
     }
 
-    /// Whether somebody holds a pin.
+    /// Whether any pin is held.
     pub(super) fn is_pinned(&self) -> bool {
         self.pins.count(|_| true) > 0
     }

@@ -21,11 +21,11 @@ pub(super) struct Reading {
     range: Range,
     at: Revision,
     walk: Walk,
-    /// How many candidates are looked at; none is all. A mere count looks at none.
+    /// The most candidates to fetch: `None` for all, and zero for `count_only`.
     fetch_max: Option<u64>,
-    /// The answer's count was known from the start.
+    /// The count came from the index's page summaries, so the walk need not count.
     is_counted: bool,
-    /// Candidates looked at, and those of them that pass the filters.
+    /// The number of candidates fetched and, below, of those that pass the filters.
     fetched: u64,
     matched: u64,
     kept: Kept,
@@ -35,9 +35,9 @@ pub(super) struct Reading {
 /// The best records so far, never more than the limit.
 #[derive(Debug)]
 struct Kept {
-    /// As they will be answered.
+    /// The records in response order.
     records: Records,
-    /// Those that have to be sorted first; moved to the records when all are there.
+    /// The records of a read that needs sorting. They move to `records` once the walk has finished.
     ranked: Option<BTreeSet<Ranked>>,
 }
 
@@ -56,7 +56,7 @@ impl Reading {
             true => Some(0),
             false => (!fetches_all).then(|| range.limit.saturating_add(1)),
         };
-        // Who looks at every key counts on the way.
+        // A read that fetches every key counts them as it goes.
         let count = fetch_max.and_then(|_| content.count(&range.interval, at, keys));
         let mut answer = RangeAnswer { revision, detail: range.detail(), ..RangeAnswer::default() };
         answer.count = count.unwrap_or(0) as u64;
@@ -103,7 +103,7 @@ impl Reading {
         }
     }
 
-    /// The same read before its first key.
+    /// Restarts the read, and drops the records that it has collected.
     pub(super) fn anew(mut self) -> Self {
         self.walk = self.walk.anew();
         (self.fetched, self.matched) = (0, 0);
@@ -114,8 +114,8 @@ impl Reading {
         self
     }
 
-    /// Visits, or moves, at most `keys` more keys; true when the answer is complete. One that is
-    /// not wanted any more is, once all that was gathered can be given back.
+    /// Visits or moves at most `keys` more keys, and returns whether the response is complete. A cancelled
+    /// read only moves its sorted records to the response, where they can be freed in slices.
     pub(super) fn advance(&mut self, content: &Content, is_wanted: bool, keys: &mut usize) -> bool {
         let Self { range, at, walk, fetch_max, is_counted, fetched, matched, kept, answer } = self;
         let is_enough = |fetched: u64| fetch_max.is_some_and(|max| fetched >= max);

@@ -1,4 +1,4 @@
-//! What only looks at the store, as it was when that was asked.
+//! Read-only requests. Each sees the store as it was when the read began.
 
 use alloc::vec::Vec;
 
@@ -19,8 +19,8 @@ impl Store {
         present.map_or(0, |record| record.value().len())
     }
 
-    /// Reads at the present revision, or at the range's own. Without an answer the read is long,
-    /// and [`Self::work`] will answer it under this id.
+    /// Reads at the current revision, or at the range's own. Returns `None` for a long read, whose result
+    /// [`Self::work`] returns later under the ID `work`.
     pub fn range(&mut self, range: &Range, work: WorkId) -> Option<Finished> {
         self.content.statistics.count(Operations::reads(1));
         let content = &self.content;
@@ -37,8 +37,8 @@ impl Store {
         self.assemble(work, Carried { answer, tasks }).map(Ok)
     }
 
-    /// Hashes the history up to a revision, or to the present for zero: see [`super::Hashed`]. Without an
-    /// answer it is long, and [`Self::work`] will answer it under this id.
+    /// Hashes the history up to a revision, or the current one for zero: see [`super::Hashed`]. If it returns
+    /// `None`, [`Self::work`] returns the result later under the ID `work`.
     pub fn hash_history(&mut self, revision: i64, work: WorkId) -> Option<Finished> {
         let (present, content) = (self.revision(), &self.content);
         // Only an explicit revision gets the hash from before a compaction (etcd).
@@ -46,7 +46,7 @@ impl Store {
             return Some(Ok(Answer::Hash { revision: present, hashed }));
         }
         let revision = if revision == 0 { present } else { revision };
-        // Before the first revision there was nothing, whatever was compacted (etcd).
+        // As in etcd, a negative revision hashes an empty history, and is never reported as compacted.
         let checked = match revision {
             ..0 => Ok(()),
             _ => evaluation::check_revision(revision, present, content),
@@ -78,8 +78,8 @@ impl Store {
         self.assemble(work, Carried { answer, tasks }).map(Ok)
     }
 
-    /// Carries out a transaction that changes nothing. Without an outcome it is long, and
-    /// [`Self::work`] will tell the outcome under this id.
+    /// Executes a read-only transaction. If it returns `None`, [`Self::work`] returns the result later under
+    /// the ID `work`.
     pub fn read_txn(&mut self, txn: &Txn, work: WorkId) -> Option<Finished> {
         let decision =
             Decision::of_reads(txn, evaluation::now(&self.content), self.compact_revision());

@@ -21,8 +21,8 @@ use crate::store::hash;
 
 /// A version of a key: a shared handle to its time, author, numbers, key and value.
 ///
-/// Clones are cheap and keep the bytes alive, so a large answer can be encoded while the store
-/// moves on. The default one is no version, but stands where one was let go.
+/// Clones are cheap and keep the bytes alive, so a large response can be encoded while the store changes. The
+/// default value is the empty record, which replaces a version that compaction has freed.
 #[derive(Clone)]
 pub struct Record(Layout);
 
@@ -38,7 +38,7 @@ pub(super) const INLINE_BYTES_MAX: usize = 1_024;
 pub(super) const PLACEHOLDER_VERSION: i64 = i64::MAX;
 
 impl Record {
-    /// Copies key and value into a new allocation. When it was made, and by whom, is told by [`Self::by`].
+    /// Copies key and value into a new allocation. Use [`Self::by`] to set the time and author.
     #[must_use]
     pub fn new(
         create_revision: i64,
@@ -78,7 +78,7 @@ impl Record {
         if signed.authorship == self.fields().authorship { self } else { Self::of(&signed) }
     }
 
-    /// Whether it is no version any more.
+    /// Whether this is the empty record, which replaces a freed version.
     pub(crate) fn is_forgotten(&self) -> bool {
         matches!(&self.0, Layout::Inline(inline) if inline.is_empty())
     }
@@ -111,7 +111,8 @@ impl Record {
         }
     }
 
-    /// A new copy of a small version. None if it has more than `handles`: a reader would keep the old one.
+    /// A new copy of a small version. `None` if it has more than `handles` references, because a reader would
+    /// then keep the old copy alive.
     pub(super) fn reallocated(&self, handles: usize, cache: &mut CacheBypass) -> Option<Self> {
         let Layout::Inline(inline) = &self.0 else { return None };
         (inline.handles() <= handles).then(|| Self(Layout::Inline(inline.reallocated(cache))))

@@ -1,37 +1,36 @@
-//! The records of an answer, measured as they are gathered.
+//! The records of a response, with a running total of their encoded size.
 
 use core::ops::Deref;
 
 use super::{Blocks, Record};
 use crate::codec::varint_bytes;
 
-/// What an answer tells of its records.
+/// Which fields of its records a response includes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Detail {
-    /// All of each.
+    /// All fields.
     #[default]
     Whole,
     /// No values.
     Valueless,
-    /// Neither values nor leases: what an index knows.
+    /// Neither values nor leases.
     Indexed,
 }
 
-/// Versions in an answer, and how long they will be when they are sent.
+/// The versions in a response, and their encoded size.
 ///
-/// etcd's messages tell the length of everything before its first byte. Nobody can walk over a
-/// million records at once to find it out, so it is added up while they are gathered, a slice at a
-/// time.
+/// gRPC and protobuf put the length of a message before its content. Measuring a million records at once
+/// would stall the event loop, so the size is summed as they are collected, a slice at a time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Records {
     list: Blocks<Record>,
-    /// As they are told, by [`Detail`].
+    /// The encoded size for each [`Detail`].
     message_bytes: [usize; 3],
     keys_bytes: usize,
 }
 
 impl Records {
-    /// Adds a version behind the others.
+    /// Appends a version.
     pub fn push(&mut self, record: Record) {
         for (sum, bytes) in self.message_bytes.iter_mut().zip(record.message_sizes()) {
             *sum += delimited_bytes(bytes);
@@ -40,14 +39,13 @@ impl Records {
         self.list.push(record);
     }
 
-    /// How long their keys are as a list of texts in a message, each with what stands in front of it.
+    /// The encoded size of the keys as a repeated bytes field, including tags and lengths.
     #[must_use]
     pub fn keys_bytes(&self) -> usize {
         self.keys_bytes
     }
 
-    /// How long they are as a list of `mvccpb.KeyValue` in a message, each with what stands in
-    /// front of it.
+    /// The encoded size as a repeated `mvccpb.KeyValue` field, including tags and lengths.
     #[must_use]
     pub fn message_bytes(&self, detail: Detail) -> usize {
         self.message_bytes[detail as usize]
@@ -77,7 +75,7 @@ impl Record {
     }
 }
 
-/// With a key of one byte and a length in front.
+/// The size of a length-delimited protobuf field with a one-byte tag.
 fn delimited_bytes(bytes: usize) -> usize {
     1 + varint_bytes(bytes as u64) + bytes
 }

@@ -14,7 +14,7 @@ use super::{Record, Revision, Store};
 use crate::plant::Bug;
 use crate::store::fragmentation::BYTES_PER_KEY;
 
-/// How many keys of a slice it counts to find the handles of a version.
+/// The cost of finding the handles of a version, in keys of the slice budget.
 const SEARCH_KEYS: usize = 3;
 
 /// The memory that a store holds in shared blocks.
@@ -49,7 +49,7 @@ impl Content {
         self.arena.can_evict() && self.removals.is_empty()
     }
 
-    /// Moves survivors, as far as `keys` go.
+    /// Moves survivors, within the budget `keys`.
     pub(super) fn relocate(&mut self, keys: &mut usize) {
         while *keys > 0 && self.can_relocate() {
             *keys -= 1;

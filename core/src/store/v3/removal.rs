@@ -1,10 +1,9 @@
-//! Removals that are in force, but not yet carried out on every key.
+//! Removals that have taken effect, but whose tombstones are not all written yet.
 //!
-//! A removal of a million keys must not hold up the small writes behind it. So it takes effect as
-//! a whole by being *pending*: a live version older than the removal, whose key is among its
-//! victims, counts as ended by it. A slice at a time these become fewer and the tombstones become
-//! real; a put that meets a pending removal makes its key's tombstone real first. Nobody can tell
-//! how far it has come.
+//! Deleting a million keys must not block the small writes that follow. A removal therefore takes effect
+//! atomically by becoming *pending*: an older live version whose key is among its victims counts as deleted.
+//! The tombstones are then written a slice at a time. A put of such a key writes the key's tombstone first.
+//! Clients cannot observe the progress.
 
 use alloc::collections::BTreeMap;
 
@@ -22,9 +21,9 @@ pub(super) struct Removal {
 /// The keys that a removal has yet to deal with.
 #[derive(Debug)]
 pub(super) enum Victims {
-    /// Those of an interval behind the last one that was dealt with, as any version of it.
+    /// The keys of an interval after the last one processed, which is given as any of its versions.
     Within(Interval, Option<Record>),
-    /// These, which were attached to a lease.
+    /// The remaining keys of a revoked lease.
     Attached(Keys),
 }
 
@@ -39,12 +38,13 @@ impl Victims {
     }
 }
 
-/// The versions that a removal has ended so far, in key order.
+/// The versions that a removal has deleted so far, in key order.
 #[derive(Debug)]
 pub(super) struct Ended {
     /// For the history.
     pub(super) records: Blocks<Record>,
-    /// For the answer, if it wants them: a million handles are not copied in one go.
+    /// For the response, if `prev_kv` is set. It is built alongside `records`, to avoid copying a million
+    /// handles at once.
     pub(super) answered: Option<Records>,
 }
 
@@ -58,7 +58,7 @@ impl Ended {
 }
 
 impl Removal {
-    /// Nothing is dealt with yet.
+    /// Starts a removal. `previous` is the request's `prev_kv`.
     pub(super) fn new(victims: Victims, previous: bool) -> Self {
         let ended = Ended { records: Blocks::default(), answered: previous.then(Records::default) };
         Self { victims, ended }
@@ -76,8 +76,8 @@ impl Removals {
         self.pending.is_empty()
     }
 
-    /// The removal that ends a version of `key` put at `version`, as seen from the place `at`:
-    /// the first one between the two that has not come to the key.
+    /// The pending removal that deletes the version of `key` put at `version`, as seen from `at`: the first
+    /// one between the two that still has the key among its victims.
     pub(super) fn ending(&self, key: &[u8], version: Revision, at: Revision) -> Option<Revision> {
         if self.pending.is_empty() || at <= version {
             return None;
@@ -100,8 +100,8 @@ impl Removals {
         self.pending.remove(&place).expect("a removal is pending until it is carried out")
     }
 
-    /// Nobody waits for what a removal ends: it goes on without gathering that for the answer.
-    /// Returns what it has gathered.
+    /// Stops collecting a removal's response, because its request was cancelled, and returns the records so
+    /// far. The removal itself continues.
     pub(super) fn cancel_answer(&mut self, place: Revision) -> Option<Records> {
         let removal = self.pending.get_mut(&place).expect("a removal is pending until it is over");
         removal.ended.answered.take()

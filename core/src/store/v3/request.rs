@@ -1,5 +1,5 @@
-//! What can be asked of the v3 store, and what it answers; already checked, so that nonsense
-//! cannot be said.
+//! The requests and responses of the v3 store. Requests are already validated, and the types rule out invalid
+//! combinations.
 
 use alloc::vec::Vec;
 use core::cmp::Ordering;
@@ -22,7 +22,7 @@ pub enum Interval {
 }
 
 impl Interval {
-    /// All keys that begin so; none at all begins every key.
+    /// All keys with this prefix. The empty prefix matches every key.
     #[must_use]
     pub fn of_prefix(prefix: &Bytes) -> Self {
         match Self::behind_prefix(prefix) {
@@ -32,7 +32,7 @@ impl Interval {
         }
     }
 
-    /// The least key behind all that begin so; none if there is no such key.
+    /// The smallest key that is greater than all keys with this prefix, if there is one.
     pub(super) fn behind_prefix(prefix: &[u8]) -> Option<Bytes> {
         let last = prefix.iter().rposition(|byte| *byte != u8::MAX)?;
         let mut behind = prefix[..=last].to_vec();
@@ -40,7 +40,7 @@ impl Interval {
         Some(behind.into())
     }
 
-    /// How long its keys are.
+    /// The total length of its bounds, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         match self {
@@ -49,7 +49,7 @@ impl Interval {
         }
     }
 
-    /// The same with keys of its own: a slice keeps all that it was cut from.
+    /// A copy with its own allocations, because a `Bytes` slice keeps its whole source buffer alive.
     #[must_use]
     pub fn detached(&self) -> Self {
         let copied = |key: &Bytes| Bytes::copy_from_slice(key);
@@ -68,7 +68,8 @@ pub struct LeaseId(pub i64);
 /// In which order a range answers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SortOrder {
-    /// As the keys come; with a target other than the key, ascending *after* the limit.
+    /// Key order. With a target other than the key, the result is sorted ascending *after* the limit is
+    /// applied.
     #[default]
     None,
     /// Smallest first; the limit acts after sorting.
@@ -116,9 +117,9 @@ pub struct Range {
     pub limit: u64,
     /// At which revision; zero is the present.
     pub revision: i64,
-    /// See there.
+    /// The sort direction.
     pub order: SortOrder,
-    /// See there.
+    /// The field to sort by.
     pub target: SortTarget,
     /// Leave the values out of the answer.
     pub keys_only: bool,
@@ -139,12 +140,12 @@ pub struct Put {
     pub value: Option<Bytes>,
     /// The lease to attach; `Some(None)` attaches none, `None` keeps the old one (`ignore_lease`).
     pub lease: Option<Option<LeaseId>>,
-    /// Answer the pair before the write.
+    /// Return the previous key-value pair (`prev_kv`).
     pub previous: bool,
 }
 
 impl Put {
-    /// Whether the key must be there already, because something of it is kept.
+    /// Whether the key must exist, because the put keeps its value or lease.
     pub(super) fn needs_key(&self) -> bool {
         self.value.is_none() || self.lease.is_none()
     }
@@ -155,7 +156,7 @@ impl Put {
 pub struct DeleteRange {
     /// Which keys.
     pub interval: Interval,
-    /// Answer the pairs before the removal.
+    /// Return the deleted key-value pairs (`prev_kv`).
     pub previous: bool,
 }
 
@@ -194,7 +195,7 @@ pub struct Compare {
     pub interval: Interval,
     /// What is compared.
     pub target: CompareTarget,
-    /// How.
+    /// The comparison operator.
     pub result: CompareResult,
 }
 
@@ -216,32 +217,32 @@ pub enum Op {
 pub struct Txn {
     /// All must hold for `success`.
     pub compares: Vec<Compare>,
-    /// Carried out when they do.
+    /// Executed if all conditions hold.
     pub success: Vec<Op>,
-    /// Carried out when they do not.
+    /// Executed otherwise.
     pub failure: Vec<Op>,
 }
 
 /// A change of the v3 store that goes through the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
-    /// See there.
+    /// Writes one key.
     Put(Put),
-    /// See there.
+    /// Deletes an interval of keys.
     DeleteRange(DeleteRange),
-    /// See there.
+    /// Executes a transaction.
     Txn(Txn),
-    /// Lets go of the past.
+    /// Compacts the history.
     Compact {
         /// Reads below it fail from now on.
         revision: i64,
-        /// Whether the answer waits until nothing superfluous is left.
+        /// Whether the response waits until the compacted versions are freed.
         physical: bool,
     },
 }
 
 impl Write {
-    /// Whether it puts a key, in whichever list.
+    /// Whether it has a put, in any branch.
     #[must_use]
     pub fn has_put(&self) -> bool {
         match self {
@@ -263,7 +264,7 @@ impl Op {
 }
 
 impl Range {
-    /// A plain read: all of the interval, whole, as it is now, in the order of its keys.
+    /// A plain read of the whole interval at the current revision, with values, in key order.
     #[must_use]
     pub fn of(interval: Interval) -> Self {
         Self {
@@ -279,7 +280,7 @@ impl Range {
         }
     }
 
-    /// What its answer tells of the records. Keys come with their leases, as in etcd up to 3.6.
+    /// Which fields the response includes. With `keys_only` it still has the leases, as in etcd up to 3.6.
     #[must_use]
     pub fn detail(&self) -> Detail {
         if self.keys_only { Detail::Valueless } else { Detail::Whole }
@@ -293,9 +294,9 @@ pub struct RangeAnswer {
     pub revision: i64,
     /// The records; empty with `count_only`. Cheap handles that keep their record alive.
     pub records: Records,
-    /// What is to be told of them.
+    /// Which fields of the records to send.
     pub detail: Detail,
-    /// More keys lie behind the limit.
+    /// Whether the limit has cut off further keys.
     pub more: bool,
     /// How many keys the interval has, whatever the limit and the filters.
     pub count: u64,
@@ -308,14 +309,14 @@ pub enum Answer {
     Range(RangeAnswer),
     /// To a put.
     Put {
-        /// See above.
+        /// The store's revision after the operation.
         revision: i64,
         /// The pair before, if asked for and there was one.
         previous: Option<Record>,
     },
     /// To a removal.
     DeleteRange {
-        /// See above.
+        /// The store's revision after the operation.
         revision: i64,
         /// How many keys were removed.
         deleted: u64,
@@ -324,7 +325,7 @@ pub enum Answer {
     },
     /// To a transaction.
     Txn {
-        /// See above.
+        /// The store's revision after the operation.
         revision: i64,
         /// Whether the conditions held.
         succeeded: bool,
@@ -333,14 +334,14 @@ pub enum Answer {
     },
     /// To a compaction.
     Compact {
-        /// See above.
+        /// The store's current revision.
         revision: i64,
     },
-    /// To whoever asks for a hash.
+    /// To a hash request.
     Hash {
-        /// See above.
+        /// The store's current revision.
         revision: i64,
-        /// The hash, and what it is of.
+        /// The hash, and the revisions that it covers.
         hashed: Hashed,
     },
 }
@@ -365,7 +366,7 @@ impl Answer {
 pub enum Error {
     /// `ignore_value` or `ignore_lease` on an absent key.
     KeyNotFound,
-    /// The lease, or that to attach, does not exist.
+    /// The lease that the request names does not exist.
     LeaseNotFound,
     /// The lease to grant exists.
     LeaseExists,
@@ -373,8 +374,8 @@ pub enum Error {
     Compacted,
     /// The revision asked for has not happened yet.
     FutureRevision,
-    /// So much is asked for at once that memory does not suffice to gather it. What was to be written is.
+    /// The response would take too much memory. The request's writes have still been applied.
     AnswerTooLarge,
-    /// v3's users and roles forbid it, or what is asked of them is refused.
+    /// Authentication or authorization failed, or an auth request was refused.
     Auth(super::auth::Refusal),
 }

@@ -1,11 +1,11 @@
-//! Where a change stands in the store's history.
+//! The position of a change in the store's history.
 
 /// The place of one operation's changes: the transaction's revision, then the operation in it.
 ///
-/// `sub` counts the *operations* of the transaction that write, not the changes: all tombstones of
-/// one removal share it. So a place is known the moment an entry is applied, even if the removal
-/// of a million keys behind it is still being worked off. etcd's dense sub revisions follow from
-/// it: count the changes before, in operation order and then in key order.
+/// `sub` counts the transaction's writing *operations*, not its changes, so all tombstones of one removal
+/// share it. A place is therefore known as soon as an entry is applied, even while a removal of a million
+/// keys is still running. etcd's dense sub-revisions are derived by counting the earlier changes, in
+/// operation order and then in key order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Revision {
     /// One for each transaction that changes something; what clients call the revision.
@@ -15,7 +15,7 @@ pub struct Revision {
 }
 
 impl Revision {
-    /// Behind every change of a transaction.
+    /// A place after every change of this main revision.
     #[must_use]
     pub fn end_of(main: i64) -> Self {
         Self { main, sub: u32::MAX }

@@ -1,14 +1,14 @@
-//! The keys of an interval as they were at one revision, read bit by bit.
+//! Reads the keys of an interval at one revision incrementally.
 //!
-//! A scan is a place in the key index and costs no more than that, however large the interval is and
-//! however slowly its reader reads: what it has yet to come to is not gathered anywhere.
+//! A scan stores only a position in the key index, and buffers nothing. Its memory depends neither on the
+//! size of the interval nor on the speed of the reader.
 
 use alloc::vec::Vec;
 
 use super::walk::{Progress, Walk};
 use super::{Interval, Record, Revision, Store};
 
-/// A reading of many keys that goes on whenever somebody wants more.
+/// A cursor over many keys, which advances on demand.
 #[derive(Debug)]
 pub struct Scan {
     walk: Walk,
@@ -16,15 +16,16 @@ pub struct Scan {
 }
 
 impl Scan {
-    /// Of the keys that were alive at this revision.
+    /// Starts a scan of the keys that were alive at this revision.
     #[must_use]
     pub fn new(interval: Interval, revision: i64) -> Self {
         Self { walk: Walk::new(interval), at: Revision::end_of(revision) }
     }
 
-    /// The next records in order, and whether all keys were visited. It visits at most `keys`, and stops
-    /// behind the record by which there are `records_max`, or `bytes_max` as they are stored. Whoever
-    /// goes on must see to it that the revision was not compacted meanwhile.
+    /// Returns the next records in order, and whether the scan has finished.
+    ///
+    /// It visits at most `keys` keys, and stops after the record that reaches `records_max`, or `bytes_max`
+    /// in stored size. The caller must check that the revision has not been compacted since the last call.
     pub fn advance(
         &mut self,
         store: &Store,

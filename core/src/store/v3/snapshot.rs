@@ -1,23 +1,23 @@
-//! The store written down while it changes, and read back.
+//! Serializes the store while it keeps changing, and loads it again.
 //!
-//! Both go key by key, in order, each key with all its changes up to the pinned revision. Later
-//! writes only add changes behind the pin, so nothing has to be kept for the snapshot's sake; a
-//! tombstone that a pending removal has yet to make is written as if it were there.
+//! Both go in key order, each key with all its changes up to the pinned revision. Later writes only add
+//! changes after the pin, so nothing has to be copied for the snapshot. A tombstone that a pending removal
+//! has yet to create is written as if it existed.
 //!
 //! ```text
 //! key      count of changes, then for each: main, sub, flag; a put's block (see `Record`) behind,
 //!          or a tombstone's time in milliseconds
 //! ```
 //!
-//! A tombstone ends the version before it. An operation that changed nothing is not written; the
-//! operations behind it in the transaction move up when the store is read back. Where compaction has
-//! left holes they cannot: there `sub` tells how many changes the transaction had made before.
+//! A tombstone deletes the version before it. An operation that changed nothing is not written, and the later
+//! operations of its transaction are renumbered on loading. That is impossible in compacted revisions, which
+//! have holes, so there `sub` is the number of earlier changes in the transaction.
 //!
-//! A compaction may be in force and not carried out: what it lets go is written as well, and so is up
-//! to which revision nothing superfluous is left. Whoever reads it back goes on from there.
+//! A compaction may be applied but not swept yet. Its obsolete versions are then written too, along with the
+//! revision up to which the store is swept, and the loaded store resumes from there.
 //!
-//! A key with a long history does not fit one block: the next block begins with its *rest*, which
-//! is laid out like a key.
+//! A key with a long history may not fit one block. The next block then begins with its *rest*, which has the
+//! same layout as a key.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -53,18 +53,18 @@ pub struct Snapshot {
     swept: i64,
     all: Interval,
     last: Option<Record>,
-    /// Of the last key, changes up to here were written, and there are more.
+    /// The last change written, if the last key is only partly written.
     within: Option<Revision>,
     live_hash: u64,
     keys: u64,
     leases: LeaseTable,
-    /// Those up to this one were written.
+    /// The last lease written.
     last_lease: Option<LeaseId>,
     leases_hash: u64,
 }
 
 impl Snapshot {
-    /// Of the store as it is now. No write may be blocked.
+    /// Starts a snapshot of the current state. No write may be blocked, and no sweep may be running.
     #[must_use]
     pub fn of(store: &Store) -> Self {
         assert!(!store.is_blocked(), "a snapshot is taken between writes");
@@ -91,7 +91,8 @@ impl Snapshot {
         self.leases.behind(self.last_lease).next().is_some()
     }
 
-    /// Writes at most `limit` leases, until `out` has `bytes_max` bytes; true when those were all.
+    /// Writes at most `limit` leases, until `out` has `bytes_max` bytes. Returns whether all leases are
+    /// written.
     pub fn put_leases(&mut self, limit: usize, bytes_max: usize, out: &mut Vec<u8>) -> bool {
         for (id, lease) in self.leases.behind(self.last_lease).take(limit) {
             self.last_lease = Some(id);
@@ -109,13 +110,13 @@ impl Snapshot {
         self.pin.main
     }
 
-    /// Reads below it failed.
+    /// The compacted revision when the snapshot began.
     #[must_use]
     pub fn compact_revision(&self) -> i64 {
         self.compact_revision
     }
 
-    /// Up to which revision nothing superfluous was left; none if that was the one above.
+    /// The revision up to which the store was swept. `None` if it equals the compacted revision.
     #[must_use]
     pub fn swept(&self) -> Option<i64> {
         (self.swept != self.compact_revision).then_some(self.swept)
@@ -127,21 +128,23 @@ impl Snapshot {
         self.keys
     }
 
-    /// The hash of what was written: when that is everything, [`Store::hash`] of that moment.
+    /// The hash of what is written so far. At the end it equals [`Store::hash`] at the pinned revision.
     #[must_use]
     pub fn hash(&self) -> u64 {
         let alive = self.live_hash.wrapping_add(self.leases_hash);
         alive.wrapping_add(super::content::hash_of_revisions(self.pin.main, self.compact_revision))
     }
 
-    /// Whether the last key has a rest. It is what [`Self::advance`] writes first.
+    /// Whether the last key is only partly written. [`Self::advance`] then writes its rest first.
     #[must_use]
     pub fn has_rest(&self) -> bool {
         self.within.is_some()
     }
 
-    /// Writes at most `keys_max` more keys, until `out` has `bytes_max` bytes; true when that was
-    /// everything. One change may exceed the bytes; where a key is cut, they are reached.
+    /// Writes at most `keys_max` more keys, until `out` has `bytes_max` bytes. Returns whether all keys are
+    /// written.
+    ///
+    /// The last change may exceed `bytes_max`. A key is split only if `bytes_max` is reached.
     pub fn advance(
         &mut self,
         store: &Store,
@@ -237,10 +240,9 @@ pub struct Loader {
     compact_revision: i64,
     /// See [`Snapshot::swept`].
     swept: i64,
-    /// Of the checkpoint: up to the second one it does not tell when something happened, and up to the
-    /// fourth one not by whom.
+    /// The checkpoint's format version. Timestamps exist from version 3 on, and authors from version 5.
     version: u8,
-    /// The last key, which may have a rest.
+    /// The last key read, which may continue in the next block.
     open: Option<Open>,
     keys: u64,
     live_hash: u64,
@@ -259,7 +261,7 @@ struct Open {
     /// A version that has the key.
     key: Record,
     versions: Versions,
-    /// The newest version, unless it was ended.
+    /// The newest version, unless it was deleted.
     alive: Option<Record>,
 }
 
@@ -268,9 +270,9 @@ struct Open {
 enum Kept {
     /// Everything.
     All(KeyIndex, Placed),
-    /// The same, while a history is made of it, and then the index follows that.
+    /// Everything, while the history is being built. The index is adjusted to it afterwards.
     Founding(KeyIndex, Box<Founding>),
-    /// Only what tells whether a store could be made of them.
+    /// Only the places, which suffice to verify the checkpoint.
     Places(Census),
 }
 
@@ -301,19 +303,18 @@ impl Loader {
         })
     }
 
-    /// The same for a store with slices of this size. Nothing may have been loaded.
+    /// Sets the slice size of the store. It must be called before anything is loaded.
     pub(in crate::store) fn with_slices_of(self, slice_keys: usize) -> Self {
         Self { arena: Arena::new(slice_keys), ..self }
     }
 
-    /// The same, but it keeps no keys: the store that it makes has a revision and a hash, and is
-    /// empty otherwise.
+    /// Makes the loader only verify. The resulting store has the revision and the hash, but no keys.
     #[must_use]
     pub fn verifying(self) -> Self {
         Self { kept: Kept::Places(Census::new(self.compact_revision)), ..self }
     }
 
-    /// The same, and it finds [`Self::sample`] for this revision.
+    /// Makes the loader compute [`Self::sample`] up to this revision.
     pub(in crate::store) fn sampling(self, sampled_up_to: i64) -> Self {
         Self { sampled_up_to, ..self }
     }
@@ -323,10 +324,10 @@ impl Loader {
         self.sample
     }
 
-    /// Takes up to which revision nothing superfluous is left, before everything else.
+    /// Reads the revision up to which the store was swept. It must precede all leases and keys.
     ///
     /// # Errors
-    /// When a snapshot cannot have written it.
+    /// When it is malformed, out of range, or out of order.
     pub fn load_swept(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
         let swept = reader.i64()?;
         let is_first = self.open.is_none() && self.leases.iter().next().is_none();
@@ -340,10 +341,10 @@ impl Loader {
         reader.end()
     }
 
-    /// Takes leases up to the end of the block.
+    /// Reads leases up to the end of the block.
     ///
     /// # Errors
-    /// When a snapshot cannot have written them.
+    /// When a lease is invalid, or follows a key.
     pub fn load_leases(&mut self, items: &mut Reader) -> Result<(), DecodeError> {
         if self.open.is_some() {
             return Err(items.error("a lease follows the first key"));
@@ -357,10 +358,10 @@ impl Loader {
         Ok(())
     }
 
-    /// Takes keys up to the end of the block.
+    /// Reads keys up to the end of the block.
     ///
     /// # Errors
-    /// When a snapshot cannot have written them.
+    /// When a key or its changes are invalid or out of order.
     pub fn load(&mut self, items: &mut Reader) -> Result<(), DecodeError> {
         self.load_from(items, &ReadBuffers::default())
     }
@@ -403,7 +404,7 @@ impl Loader {
         self.load_from(items, buffers)
     }
 
-    /// The last key has no rest: it is counted. Returns a version that has the key.
+    /// Completes the open key, and adds it to the hash, its lease and the index. Returns one of its versions.
     fn close(&mut self) -> Option<Record> {
         let Open { key, versions, alive } = self.open.take()?;
         if let Some(alive) = alive {
@@ -470,7 +471,8 @@ impl Loader {
         if matches!(self.kept, Kept::Places(_)) {
             return Ok(Record::transient(encoded));
         }
-        // The record of an older checkpoint has grown, and is not what the buffer holds.
+        // A record in an older format was converted to a longer encoding, so the buffer's bytes cannot be
+        // used.
         let locate =
             || buffers.locate(length, items.remaining()).filter(|_| encoded.len() == length);
         Ok(self.arena.load(&encoded, locate))
@@ -522,11 +524,11 @@ impl Loader {
         self.keys
     }
 
-    /// Everything was taken: goes on to make a store of it, by up to that many changes. True if there is
-    /// little left to do for [`Self::finish`].
+    /// Builds the history by up to `changes` more changes, after all blocks are loaded. Returns true once
+    /// [`Self::finish`] has little left to do.
     ///
     /// # Errors
-    /// When two changes claim one place, or a revision has none.
+    /// When two changes have the same place, or a revision has no change.
     pub(in crate::store) fn found(&mut self, changes: usize) -> Result<bool, DecodeError> {
         self.close();
         if let Kept::All(index, placed) = &mut self.kept {
@@ -539,7 +541,7 @@ impl Loader {
         }
     }
 
-    /// The store, and what was counted to verify it: that may be large.
+    /// Returns the store, and the census used to verify it, which may be too large to drop at once.
     ///
     /// # Errors
     /// See [`Self::found`].
@@ -568,7 +570,7 @@ impl Loader {
     }
 }
 
-/// What a store is made of that was not there before.
+/// The parts of a store that was loaded or imported.
 pub(super) struct Made {
     pub(super) index: KeyIndex,
     pub(super) history: History,
@@ -602,7 +604,7 @@ impl Made {
     }
 }
 
-/// The index, by the places that its keys' changes have in the history.
+/// Finishes the history, and updates the index for the places that were renumbered.
 pub(super) fn with_history(
     mut index: KeyIndex,
     founding: Founding,
@@ -619,7 +621,7 @@ pub(super) fn with_history(
     Ok((index, history))
 }
 
-/// Adds a version to a key, or begins with it.
+/// Adds a version to the open key, or opens a key with it.
 fn put_version(
     open: &mut Option<Open>,
     place: Revision,

@@ -1,9 +1,9 @@
-//! What this member counts of its operations on the v3 store.
+//! This member's counters of operations on the v3 store.
 //!
-//! Local to a member since its start: no part of the replicated state, its hash or a checkpoint.
-//! The counters follow etcd's, oddities included: to look a key up, for a condition or a put that
-//! needs the version before, is a range; and a transaction that may write is two, one that decides
-//! and one that writes.
+//! They are local and reset at a restart, and are not part of the replicated state, its hash or a checkpoint.
+//! They follow etcd's, oddities included. A key lookup, for a condition or for a put that needs the previous
+//! version, counts as a range. A transaction that may write counts as two: one that decides and one that
+//! writes.
 
 use super::{DeleteRange, Put};
 use crate::time::WallTime;
@@ -13,19 +13,20 @@ use crate::time::WallTime;
 pub struct Statistics {
     /// Puts, those in transactions included.
     pub puts: u64,
-    /// Removals, those in transactions and those of nothing included.
+    /// Deletions, including those in transactions and those that match no key.
     pub deletes: u64,
-    /// Reads, whoever asked for them.
+    /// Reads, including internal lookups.
     pub ranges: u64,
-    /// How often more than one of these was done at once, be it for a request by itself.
+    /// Store transactions with more than one operation. A plain request can count too, such as a put with
+    /// `prev_kv`.
     pub transactions: u64,
-    /// Keys and values that were put.
+    /// The total size of the keys and values that were put.
     pub put_bytes: u64,
     /// Leases that were granted.
     pub leases_granted: u64,
-    /// Leases that were revoked, those included whose time was up.
+    /// Leases that were revoked, including expired ones.
     pub leases_revoked: u64,
-    /// Versions that compactions took.
+    /// Versions that compactions have freed.
     pub versions_compacted: u64,
     /// When the last compaction was asked for.
     pub compacted: WallTime,
@@ -43,7 +44,7 @@ impl Statistics {
     }
 }
 
-/// What is done at once.
+/// The operation counts of one store transaction.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Operations {
     puts: u64,
@@ -53,12 +54,12 @@ pub(super) struct Operations {
 }
 
 impl Operations {
-    /// So many reads.
+    /// Counts for this many reads.
     pub(super) fn reads(ranges: u64) -> Self {
         Self { ranges, ..Self::default() }
     }
 
-    /// A put by itself.
+    /// Counts for a put outside a transaction.
     pub(super) fn of_put(put: &Put) -> Self {
         let mut operations = Self::default();
         operations.add_put(put);
@@ -84,7 +85,7 @@ impl Operations {
         self.ranges += u64::from(delete.previous);
     }
 
-    /// So many keys of a lease more were removed.
+    /// Counts one deletion for each key of a revoked lease.
     pub(super) fn add_revoked(&mut self, keys: usize) {
         self.deletes += keys as u64;
     }

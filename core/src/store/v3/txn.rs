@@ -1,7 +1,6 @@
-//! The checks of a transaction that need no store: how many operations, and which keys twice.
+//! The checks of a transaction that need no store: too many operations, and duplicate keys.
 //!
-//! They are made where a request enters, and look at both lists of every transaction, taken or
-//! not.
+//! They run when a request arrives, and cover both branches of every transaction.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +9,7 @@ use bytes::Bytes;
 use super::{Interval, Op, Txn};
 use crate::limits::TXN_DEPTH_MAX;
 
-/// Why a transaction is nonsense.
+/// Why a transaction is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Nonsense {
     /// A list is longer than allowed, or transactions nest too deep.
@@ -39,7 +38,7 @@ pub fn check_keys(txn: &Txn) -> Result<(), Nonsense> {
     Ok(())
 }
 
-/// A nested transaction may have what its parent's longest list leaves.
+/// The limit for a nested transaction is its parent's limit minus the length of the parent's longest list.
 fn check_sizes(txn: &Txn, ops_max: usize, depth_max: usize) -> Result<(), Nonsense> {
     let longest = txn.compares.len().max(txn.success.len()).max(txn.failure.len());
     let rest = ops_max.checked_sub(longest).ok_or(Nonsense::TooManyOps)?;
@@ -50,7 +49,7 @@ fn check_sizes(txn: &Txn, ops_max: usize, depth_max: usize) -> Result<(), Nonsen
     })
 }
 
-/// What a list may write.
+/// The keys that a branch may put or delete.
 #[derive(Debug, Default)]
 struct Written<'a> {
     puts: BTreeSet<&'a Bytes>,
@@ -83,7 +82,8 @@ impl<'a> Written<'a> {
         Ok(written)
     }
 
-    /// Joins what one or the other list of a nested transaction writes; both may put one key.
+    /// Adds the writes of both branches of a nested transaction. They may put the same key, since only one of
+    /// them runs.
     fn join_either(&mut self, success: Self, failure: Self) -> Result<(), Nonsense> {
         let is_written =
             |key: &&Bytes| self.puts.contains(*key) || self.removed.contains(key.as_ref());
@@ -104,7 +104,7 @@ struct Union<'a> {
     parts: BTreeMap<&'a [u8], End<'a>>,
 }
 
-/// Where a part ends, in ascending order: at a key, which belongs to the part or not.
+/// The end key of a part, and whether it is inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct End<'a>(&'a [u8], bool);
 
@@ -113,8 +113,8 @@ impl<'a> Union<'a> {
         match interval {
             Interval::Key(key) => self.add(key, End(key, true)),
             Interval::Between(start, end) if start < end => self.add(start, End(end, false)),
-            // etcd compares the zero byte that means "and all above" as if it were a key, so that
-            // such a removal is empty to this rule (recorded: `txn-duplicate-key`).
+            // etcd compares the zero byte of an open-ended range as if it were a key, so this check treats
+            // such a deletion as empty (recorded: `txn-duplicate-key`).
             Interval::Between(..) | Interval::From(_) => {}
         }
     }

@@ -25,7 +25,7 @@ enum Source {
 /// Why a walk returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
-    /// The interval is behind it.
+    /// All keys were visited.
     Finished,
     /// The visitor has seen enough.
     Stopped,
@@ -38,23 +38,23 @@ impl Walk {
         Self { source: Source::Interval(interval), last: None }
     }
 
-    /// Of the keys that a lease has now.
+    /// Starts a walk over the keys that a lease has now.
     pub(super) fn of_lease(lease: LeaseId, content: &Content) -> Self {
         Self { source: Source::Lease(lease, content.leases.generation(lease)), last: None }
     }
 
-    /// The same walk before its first key.
+    /// Restarts the walk.
     pub(super) fn anew(self) -> Self {
         Self { last: None, ..self }
     }
 
-    /// Goes on behind the key of this version.
+    /// Continues the walk after the key of this version.
     pub(super) fn skip_to(&mut self, last: Record) {
         self.last = Some(last);
     }
 
-    /// Visits at most `keys` more keys, and with each key that is alive at `at` the place of its
-    /// version, until the visitor answers false.
+    /// Visits at most `keys` more keys. Calls `visit` with the place of each version that is alive at `at`,
+    /// until it returns false.
     pub(super) fn advance(
         &mut self,
         content: &Content,
@@ -92,7 +92,7 @@ impl Walk {
     }
 }
 
-/// Visits keys as long as the slice lasts. Answers also the last one.
+/// Visits candidates within the budget `keys`. Also returns the last key visited.
 fn over<'a>(
     candidates: impl Iterator<Item = (&'a Record, &'a Versions)>,
     content: &Content,

@@ -1,12 +1,11 @@
-//! Who watches what, and who is to hear that something has changed.
+//! The index of watchers, which determines the ones to notify of a change.
 //!
-//! A watcher costs nothing while nothing happens to his keys: the index is asked once for each
-//! changed key, however many there are, and finds what is watched, not by how many (module `hits`). He
-//! is told no event, only the revision from which on there is something for him to read
-//! ([`super::Store::next_change`]); so nothing queues here, and whoever reads slowly costs no more than
-//! whoever is up to date.
+//! An idle watcher costs no work. Each changed key is looked up once, and the lookup finds the watched
+//! intervals, not their watchers (module `hits`). A watcher is sent no events, only the revision from which
+//! to read the history ([`super::Store::next_change`]). Nothing is queued here, so a slow watcher costs no
+//! more than one that is up to date.
 //!
-//! Local: this is no part of the replicated state, of its hash or of checkpoints.
+//! The index is local: it is not part of the replicated state, its hash or a checkpoint.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -21,20 +20,22 @@ use super::watched_ranges::{End, Ranges};
 use super::{Interval, Record};
 use crate::store::hash;
 
-/// From so many watchers of single keys on, a search among them costs more than a filter before it.
+/// With this many single-key watchers, it pays to check a Bloom filter before searching them.
 const FILTERED_KEYS_MIN: usize = 1_024;
 
 /// Names a watcher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Watcher {
-    /// Whose he is: all watchers of a client's stream are told together.
+    /// The client's watch stream. All watchers of a stream are notified together.
     pub stream: u64,
-    /// Which of them.
+    /// The watcher's number within its stream.
     pub number: i64,
 }
 
-/// A watcher of a single key. Sorted by the hash first, so that a search hardly looks at the keys,
-/// which lie all over the memory; whoever finds keys of one hash gains nothing.
+/// A watcher of a single key.
+///
+/// It sorts by hash first, so that a search rarely touches the keys, which are scattered in memory.
+/// Collisions fall back to comparing keys, so an attacker gains nothing from them.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct KeyWatcher {
     hash: u64,
@@ -42,24 +43,24 @@ struct KeyWatcher {
     watcher: Watcher,
 }
 
-/// A key that is watched by itself, behind its hash.
+/// The hash and the key of a single-key watch.
 type Named = (u64, Bytes);
 
 /// # Invariants
-/// - Every watcher is either in `keys` or in `ranges`, under his interval.
-/// - What is struck is watched. The tree of ranges knows which of them are.
-/// - Whom a revision up to `shown` concerns was told.
+/// - Every watcher is either in `keys` or in `ranges`, under its interval.
+/// - Every struck (dirty) interval has a watcher. The marks in `ranges` agree with `struck_ranges`.
+/// - All notifications for revisions up to `shown` have been issued.
 #[derive(Debug, Default)]
 pub(super) struct WatchIndex {
     watchers: BTreeMap<Watcher, Arc<Interval>>,
     keys: BTreeSet<KeyWatcher>,
-    /// The hashes of `keys`, from when they are many until none is left.
+    /// The hashes of `keys`. It is built at `FILTERED_KEYS_MIN` watchers, and dropped when none is left.
     filter: Option<CountingFilter>,
     ranges: Ranges,
     struck_keys: Struck<Named>,
     struck_ranges: Struck<(Bytes, End)>,
     shown: i64,
-    /// Streams whose watchers are being forgotten.
+    /// Closed streams, whose watchers are removed in slices.
     leaving: BTreeSet<u64>,
 }
 
@@ -73,7 +74,7 @@ fn named(key: &Bytes) -> Named {
     (hash::of_block(key), key.clone())
 }
 
-/// Who watches a key by itself.
+/// The single-key watchers of a key.
 fn watchers_of<'a>(
     keys: &'a BTreeSet<KeyWatcher>,
     (hash, key): &'a Named,
@@ -90,7 +91,7 @@ impl WatchIndex {
         self.watchers.len()
     }
 
-    /// The watchers behind one, with what they watch.
+    /// The watchers after `last`, each with its interval.
     pub(super) fn behind(
         &self,
         last: Option<Watcher>,
@@ -100,8 +101,7 @@ impl WatchIndex {
         behind.map(|(watcher, interval)| (*watcher, &**interval))
     }
 
-    /// Adds a watcher, while `newest` is the newest revision; the one of the same name before him
-    /// is forgotten.
+    /// Adds a watcher, replacing any with the same stream and number. `newest` is the store's revision.
     pub(super) fn add(&mut self, watcher: Watcher, interval: Arc<Interval>, newest: i64) {
         self.remove(watcher);
         match &*interval {
@@ -111,7 +111,7 @@ impl WatchIndex {
             }
             Interval::From(start) => self.ranges.insert(start.clone(), None, watcher),
         }
-        // What others were not told of yet may concern him, too.
+        // The revisions after `shown` may concern the new watcher too.
         if self.shown < newest {
             self.strike(&interval);
         }
@@ -128,7 +128,7 @@ impl WatchIndex {
         self.keys.insert(watcher);
     }
 
-    /// Something behind what was shown may have changed in an interval that is watched.
+    /// Marks a watched interval as possibly changed after `shown`.
     fn strike(&mut self, interval: &Interval) {
         let since = self.shown + 1;
         let (start, end) = match interval {
@@ -168,7 +168,7 @@ impl WatchIndex {
         }
     }
 
-    /// A stream is gone: its watchers hear nothing more, and are forgotten by [`Self::tidy`].
+    /// Closes a stream. Its watchers get no more notifications, and [`Self::tidy`] removes them.
     pub(super) fn leave(&mut self, stream: u64) {
         if self.of_stream(stream).next().is_some() {
             self.leaving.insert(stream);
@@ -180,7 +180,7 @@ impl WatchIndex {
         !self.leaving.is_empty()
     }
 
-    /// Forgets up to so many watchers that have left.
+    /// Removes up to `watchers_max` watchers of closed streams.
     pub(super) fn tidy(&mut self, mut watchers_max: usize) {
         while let Some(stream) = self.leaving.first().copied() {
             let left: Vec<Watcher> = self.of_stream(stream).take(watchers_max).collect();
@@ -199,8 +199,8 @@ impl WatchIndex {
         all.map(|(watcher, _)| *watcher)
     }
 
-    /// A key was changed. Revisions of one key may come in any order while removals are pending, but
-    /// none before `since` from now on.
+    /// Marks the watched intervals that contain a changed key. While removals are pending, changes may be
+    /// reported out of order, but none before `since` will follow.
     pub(super) fn hit(&mut self, key: &Bytes, since: i64) {
         if self.watchers.is_empty() {
             return;
@@ -218,19 +218,19 @@ impl WatchIndex {
             .strike(key, &mut |start, end| struck_ranges.add((start.clone(), end.clone()), since));
     }
 
-    /// The same for a key that a version names.
+    /// Like `hit`, for the key of a record.
     pub(super) fn hit_record(&mut self, version: &Record, since: i64) {
         if !self.watchers.is_empty() {
             self.hit(&Bytes::copy_from_slice(version.key()), since);
         }
     }
 
-    /// The newest revision that watchers may read: whom one of those before it concerns was told.
+    /// The newest revision that watchers may read. All notifications up to it have been issued.
     pub(super) fn shown(&self) -> i64 {
         self.shown
     }
 
-    /// Every watcher may have missed something, while `newest` is the newest revision.
+    /// Marks all watched intervals as changed. `newest` is the store's revision.
     pub(super) fn hit_all(&mut self, newest: i64) {
         self.shown = self.shown.min(newest);
         let watchers = core::mem::take(&mut self.watchers);
@@ -238,8 +238,8 @@ impl WatchIndex {
         self.watchers = watchers;
     }
 
-    /// Who is to hear something, each stream's together, now that everything up to `complete` can
-    /// be read and `newest` is the newest revision.
+    /// Takes the notifications for revisions up to `complete`, grouped by stream. `newest` is the store's
+    /// revision.
     pub(super) fn take_hits(&mut self, complete: i64, newest: i64) -> Vec<Hit> {
         let Self { keys, ranges, struck_keys, struck_ranges, leaving, .. } = self;
         self.shown = complete;

@@ -1,9 +1,8 @@
-//! Ranges of keys that are watched: a balanced tree by their beginnings, in which each node knows
-//! the farthest end below it. So the ranges that hold a key are found without a look at the others
-//! (Cormen et al., "Interval trees"). Those that are struck already are among the others.
+//! An interval tree of the watched key ranges (Cormen et al., "Interval trees").
 //!
-//! The tree is Adelson-Velsky's and Landis': two children's heights differ by one at most, whatever
-//! the order in which ranges come and go.
+//! It is an AVL tree ordered by range start, in which each node stores the farthest end in its subtree. A
+//! search for the ranges that contain a key can thus skip the others. It also skips the ranges that are
+//! already *struck*, which means marked as changed.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -13,7 +12,7 @@ use bytes::Bytes;
 
 use super::Watcher;
 
-/// Where a range ends; none is behind all keys.
+/// The exclusive end of a range. `None` is unbounded.
 pub(super) type End = Option<Bytes>;
 
 /// # Invariants
@@ -44,19 +43,19 @@ impl Ranges {
         self.root = Some(insert(self.root.take(), start, end, watcher));
     }
 
-    /// Whether others watch the same range.
+    /// Removes a watcher. Returns whether the range still has others.
     pub(super) fn remove(&mut self, start: &[u8], end: Option<&Bytes>, watcher: Watcher) -> bool {
         let mut is_watched = false;
         self.root = remove(self.root.take(), (start, end), watcher, &mut is_watched);
         is_watched
     }
 
-    /// Strikes the ranges that hold the key and are not struck, and tells them.
+    /// Marks the ranges that contain the key as struck, and calls `tell` for each that was not struck before.
     pub(super) fn strike(&mut self, key: &[u8], tell: &mut impl FnMut(&Bytes, &End)) {
         strike(&mut self.root, key, tell);
     }
 
-    /// A range is struck from now on, or is not. Tells who watches it.
+    /// Sets whether a range is struck, and calls `tell` for each of its watchers.
     pub(super) fn mark(
         &mut self,
         start: &[u8],
@@ -67,18 +66,18 @@ impl Ranges {
         mark(&mut self.root, (start, end), is_struck, tell);
     }
 
-    /// Panics if an invariant is broken. How many watchers there are.
+    /// Panics if an invariant is broken. Returns the number of watchers.
     pub(super) fn check(&self) -> usize {
         self.root.as_ref().map_or(0, |root| root.check())
     }
 
-    /// Panics if other ranges are struck than `is_struck` says.
+    /// Panics if the marks in the tree disagree with `is_struck`.
     pub(super) fn check_struck(&self, is_struck: &impl Fn(&Bytes, &End) -> bool) {
         check_struck(&self.root, is_struck);
     }
 }
 
-/// Whether any was struck.
+/// Returns whether any range was newly struck.
 fn strike(tree: &mut Tree, key: &[u8], tell: &mut impl FnMut(&Bytes, &End)) -> bool {
     let Some(node) = tree else { return false };
     if !node.farthest.as_ref().is_some_and(|end| ends_behind(end, key)) {
@@ -176,7 +175,7 @@ fn remove(
     Some(node.balanced())
 }
 
-/// A tree without its first node, and that.
+/// Removes the first node of a tree. Returns the remaining tree and that node.
 fn take_first(mut node: Box<Node>) -> (Tree, Box<Node>) {
     let Some(left) = node.left.take() else { return (node.right.take(), node) };
     let (rest, first) = take_first(left);
@@ -195,18 +194,18 @@ impl Node {
         Self { start, end, watchers, is_struck, height: 1, farthest, left, right }
     }
 
-    /// How a range stands to this node's.
+    /// Orders a range relative to this node's range.
     fn compare(&self, start: &[u8], end: Option<&Bytes>) -> Ordering {
         start.cmp(&self.start[..]).then_with(|| compare_ends(end, self.end.as_ref()))
     }
 
-    /// After a change below: tells height and farthest end anew.
+    /// Recomputes `height` and `farthest` after a change in the subtree.
     fn update(&mut self) {
         self.height = 1 + height(&self.left).max(height(&self.right));
         self.farthest = self.farthest().cloned();
     }
 
-    /// What [`Self::farthest`] must be.
+    /// Computes the value of the field `farthest` from this node and its children.
     fn farthest(&self) -> Option<&End> {
         let children = [&self.left, &self.right].into_iter().flatten();
         let below = children.filter_map(|child| child.farthest.as_ref());
@@ -214,7 +213,7 @@ impl Node {
         below.chain(own).max_by(|a, b| compare_ends(a.as_ref(), b.as_ref()))
     }
 
-    /// After one node was added or removed below.
+    /// Rebalances the subtree after one node was added or removed.
     fn balanced(mut self: Box<Self>) -> Box<Self> {
         let (left, right) = (height(&self.left), height(&self.right));
         if left > right + 1 {

@@ -1,4 +1,4 @@
-//! What takes longer than a slice, a slice at a time.
+//! Schedules and runs the work that takes more than one slice.
 
 use alloc::vec::Vec;
 
@@ -10,7 +10,7 @@ use crate::plant::Bug;
 use crate::store::WorkId;
 
 impl Store {
-    /// The answer, if it has no holes; else they are filled by tasks.
+    /// Returns the response if it is complete, and otherwise queues the tasks that fill its holes.
     pub(super) fn assemble(&mut self, work: WorkId, carried: Carried) -> Option<Answer> {
         if carried.tasks.is_empty() {
             return Some(carried.answer);
@@ -42,9 +42,9 @@ impl Store {
         self.tasks.iter_mut().filter(|it| it.work == work).for_each(|it| it.client = client);
     }
 
-    /// Works off one slice. What got finished comes back.
+    /// Runs one slice, and returns the requests that have finished.
     ///
-    /// A blocked write, a compaction and the tasks each get a share of it, of at least one key.
+    /// A blocked write, a compaction and the tasks each get a share of the slice, of at least one key.
     pub fn work(&mut self) -> Vec<(WorkId, Finished)> {
         self.lending.reclaim();
         self.content.arena.reclaim();
@@ -69,7 +69,7 @@ impl Store {
             }
         }
         if self.can_sweep() {
-            // What waits below has half of the slice at least.
+            // Leave at least half of the remaining budget for the work below.
             let mut share = keys.div_ceil(2);
             keys -= share;
             self.content.sweep(&mut share);
@@ -103,7 +103,7 @@ impl Store {
         finished
     }
 
-    /// Goes on with a task; behind all others, if the slice does not suffice.
+    /// Continues a task, and queues it again if the budget runs out.
     fn continue_task(&mut self, mut queued: Queued, keys: &mut usize) -> Option<Finished> {
         let part = match &mut queued.task {
             Task::Decide(_) => return self.decide(queued, keys),
@@ -117,7 +117,7 @@ impl Store {
                 self.content.removals.insert(*place, removal);
                 is_complete
             }
-            // A removal that is not complete has yet to say what it has changed.
+            // A pending removal has not written its tombstones to the history yet.
             Task::Hash(_) if !self.content.removals.is_empty() => false,
             Task::Hash(hashing) => hashing.advance(&self.content, keys),
         };
@@ -155,7 +155,7 @@ impl Store {
         Some(Ok(whole))
     }
 
-    /// Whether a sweep is under way, or can begin: nobody reads what it would take.
+    /// Whether a sweep is running, or can start because nothing still reads the versions that it would free.
     pub(super) fn can_sweep(&self) -> bool {
         let Content { compaction, compact_revision, history, .. } = &self.content;
         if compaction.is_under_way() {
@@ -165,11 +165,12 @@ impl Store {
         if !compaction.is_due(*compact_revision) || is_kept {
             return false;
         }
-        // Watchers hear of everything before it goes.
+        // Watchers must be notified of a revision before it is freed.
         if self.watchers() > 0 && self.shown_revision() < *compact_revision {
             return false;
         }
-        // Whoever reads within the last transaction that goes may miss what it has changed later.
+        // A read in the middle of the transaction at the compacted revision may need versions that later
+        // operations of that transaction have replaced.
         let end = history.last_of(*compact_revision);
         let reads = |queued: &Queued| match &queued.task {
             Task::Read(reading) => reading.at() < end,
@@ -194,8 +195,8 @@ impl Store {
             || self.content.can_defragment()
     }
 
-    /// Nobody waits for this any more: a read is dropped, a write loses its answer only. What was
-    /// gathered goes in slices.
+    /// Cancels a request. A read is dropped, whereas a write only loses its response. The records collected
+    /// so far are freed in slices.
     pub fn cancel(&mut self, work: WorkId) {
         self.assemblies.remove(&work);
         self.lending.cancel(work);

@@ -1,4 +1,4 @@
-//! What changes the store: each write at its place in the order, and whole.
+//! The writes of the store, which take effect atomically and in log order.
 
 use super::assembly::Hole;
 use super::evaluation::{self, Evaluation, Task};
@@ -13,15 +13,14 @@ use crate::store::WorkId;
 use crate::time::WallTime;
 
 impl Store {
-    /// When the writes from here on are made, and by whom.
+    /// Sets the time and author of the following writes.
     pub fn set_authorship(&mut self, authorship: Authorship) {
         // Records and checkpoints keep whole milliseconds since 1970, so deletions must too.
         let time = WallTime(authorship.time.0.max(0) / 1_000_000 * 1_000_000);
         self.content.authorship = Authorship { time, ..authorship };
     }
 
-    /// Applies a write. Without an outcome it is long, and [`Self::work`] will tell the outcome
-    /// under this id.
+    /// Applies a write. If it returns `None`, [`Self::work`] returns the result later under the ID `work`.
     pub fn apply(&mut self, write: Write, work: WorkId) -> Option<Finished> {
         assert!(!self.is_blocked(), "writes are applied one after another");
         let evaluation = match write {
@@ -33,7 +32,7 @@ impl Store {
         self.begin_write(Blocked { work, evaluation, is_cancelled: false })
     }
 
-    /// Goes as far with a write as one slice does.
+    /// Runs the first slice of a write.
     fn begin_write(&mut self, blocked: Blocked) -> Option<Finished> {
         let mut keys = self.slice_keys;
         let finished = self.evaluate(blocked, &mut keys);
@@ -41,19 +40,19 @@ impl Store {
         finished
     }
 
-    /// Grants a lease. Takes no revision.
+    /// Grants a lease. This creates no revision.
     ///
     /// # Errors
-    /// When there is one of that name.
+    /// When a lease with this ID exists.
     pub fn grant(&mut self, id: LeaseId, lease: Lease) -> Result<(), Error> {
         let is_new = self.content.leases.grant(id, lease);
         self.content.statistics.leases_granted += u64::from(is_new);
         if is_new { Ok(()) } else { Err(Error::LeaseExists) }
     }
 
-    /// Ends a lease and removes its keys, in one revision and in their order; like
-    /// [`Self::apply`]. One that was granted by another entry than `granted_at`, if that is given,
-    /// is not meant.
+    /// Revokes a lease, and deletes its keys in one revision, in key order. Returns like [`Self::apply`].
+    ///
+    /// If `granted_at` is given, a lease with the same ID that another entry has granted counts as not found.
     pub fn revoke(
         &mut self,
         id: LeaseId,
@@ -102,8 +101,8 @@ impl Store {
         }
         self.content.statistics.compacted = self.content.authorship.time;
         let before = core::mem::replace(&mut self.content.compact_revision, revision);
-        // Not while an earlier one waits to be carried out: it waits for its own hash, and would for
-        // those of all that come behind it.
+        // Skip the hash while an earlier compaction is not swept. A sweep waits for pending hashes, so a
+        // series of compactions could otherwise delay it indefinitely.
         if self.content.remembered.is_on && self.content.compaction.is_done(before) {
             let task = Task::Hash(Hashing::new(revision, before, true));
             self.tasks.push_back(Queued { work, hole: Hole::new(), task, client: 0 });
@@ -116,7 +115,7 @@ impl Store {
         Some(Ok(answer))
     }
 
-    /// Goes on with a write; it stays blocked if the slice does not suffice.
+    /// Continues a write. It stays blocked if the budget runs out.
     pub(super) fn evaluate(&mut self, mut blocked: Blocked, keys: &mut usize) -> Option<Finished> {
         match blocked.evaluation.advance(&mut self.content, keys) {
             Some(Ok(carried)) => {

@@ -1,7 +1,7 @@
 //! Drops the values that were deleted at the compacted revision.
 //!
-//! The tombstones of that revision stay, because a watch can start there. Each needs a version to
-//! end, which holds its key. No read can reach that version, so a placeholder replaces it.
+//! The tombstones of that revision stay, because a watch can start there. Each refers to the version that it
+//! deleted, which holds its key. No read can reach that version, so a placeholder replaces it.
 
 use super::{History, Slot};
 use crate::store::v3::{Record, Revision};

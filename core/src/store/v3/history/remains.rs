@@ -1,7 +1,7 @@
-//! The few changes that compaction leaves of most revisions.
+//! The sparse changes that survive in compacted revisions.
 //!
-//! They lie in the order of their places, in lists as long as a chunk of the history at most, so
-//! that finding one is a short search, and letting one go moves few others.
+//! They are sorted by place, in one list for each chunk of the history, so that a lookup is a short search
+//! and freeing a change moves few others.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use super::{CHUNK_REVISIONS, Slot, offset};
 use crate::store::v3::{Blocks, Record, Revision};
 
-/// A change that is left.
+/// A change that has survived compaction.
 #[derive(Debug)]
 struct Change {
     /// Its main revision's place in the chunk.
@@ -20,18 +20,18 @@ struct Change {
     slot: Slot,
 }
 
-/// What is left of a chunk.
+/// The surviving changes of one chunk.
 ///
 /// # Invariants
 /// - Places ascend.
-/// - `forgotten` of the changes have gone since; their records are the empty one.
+/// - `forgotten` counts the changes that have been freed since, and now hold the empty record.
 #[derive(Debug, Default)]
 struct List {
     changes: Vec<Change>,
     forgotten: usize,
 }
 
-/// All that is left.
+/// The surviving changes of all settled revisions.
 ///
 /// # Invariants
 /// - No list is empty.
@@ -62,7 +62,7 @@ impl Change {
 }
 
 impl Remains {
-    /// Adds a change behind all others.
+    /// Appends a change, which must be later than all others.
     pub(super) fn push(&mut self, place: Revision, before: u32, slot: Slot) {
         let offset = u16::try_from(offset(place.main)).expect("a chunk has few revisions");
         let changes = &mut self.lists.entry(place.main / CHUNK_REVISIONS).or_default().changes;
@@ -112,7 +112,7 @@ impl Remains {
         changes.iter().map(|change| &change.slot)
     }
 
-    /// The same, each with its place and with how many changes its transaction had made before.
+    /// Like `slots_of`, with each slot's place and the number of earlier changes in its transaction.
     pub(super) fn changes_of(&self, main: i64) -> impl Iterator<Item = (Revision, usize, &Slot)> {
         let list = self.lists.get(&(main / CHUNK_REVISIONS));
         let changes = list.map_or(&[][..], |list| list.of_revision(main));
@@ -121,7 +121,7 @@ impl Remains {
         })
     }
 
-    /// The first main revision at or behind this one of which something is left.
+    /// The first main revision at or after `main` that has a surviving change.
     pub(super) fn next_revision(&self, main: i64) -> Option<i64> {
         let number = main / CHUNK_REVISIONS;
         self.lists.range(number..).find_map(|(found, list)| {
@@ -137,7 +137,7 @@ impl Remains {
         self.lists.values().flat_map(|list| &list.changes).map(|change| &change.slot)
     }
 
-    /// Lets a version go; `gone` stands in its place.
+    /// Frees a version, and replaces it with the empty record `gone`.
     pub(super) fn forget(&mut self, place: Revision, gone: &Record) {
         let number = place.main / CHUNK_REVISIONS;
         let list = self.lists.get_mut(&number).expect("what is forgotten was left before");
@@ -160,7 +160,7 @@ impl Remains {
         }
     }
 
-    /// Lets the tombstones of a main revision go: what they have ended.
+    /// Removes the tombstones of a main revision, and returns their deleted versions.
     pub(super) fn forget_removals(&mut self, main: i64, gone: &Record) -> Vec<Blocks<Record>> {
         let mut taken = Vec::new();
         let number = main / CHUNK_REVISIONS;
@@ -181,8 +181,8 @@ impl Remains {
         taken
     }
 
-    /// Drops lists with about `changes` changes; what removals have ended is litter. Whether none
-    /// is left.
+    /// Drops lists with about `changes` changes, and moves their deleted versions to `litter`. Returns
+    /// whether none is left.
     pub(super) fn dismantle(
         &mut self,
         changes: &mut usize,

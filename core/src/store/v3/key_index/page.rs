@@ -1,15 +1,15 @@
-//! A run of neighbouring keys, searched with hardly a look at the keys themselves.
+//! A page of adjacent keys, which is searched with few accesses to the keys themselves.
 //!
-//! Keys lie in blocks of their own all over the memory, so looking at one costs far more than
-//! comparing it. A page therefore keeps, beside each entry, the eight bytes that follow what all
-//! its keys have in common, and a search reads only those:
+//! Keys are scattered in memory, so the cache miss of reading one costs far more than the comparison. Each
+//! entry therefore stores its *head*, the eight bytes after the page's common prefix, and a search reads only
+//! those:
 //!
 //! ```text
 //! common   /registry/pods/          skip = 15
 //! heads    "default/"  "default/"  "kube-sys"  "monitori"
 //! ```
 //!
-//! Keys themselves are compared only among entries with the same head.
+//! Full keys are compared only among entries with the same head.
 
 use alloc::vec::Vec;
 use core::cell::Cell;
@@ -28,7 +28,7 @@ const GROUP: usize = PAGE_ENTRIES.isqrt();
 /// One key.
 #[derive(Debug)]
 pub(super) struct Entry {
-    /// The bytes behind the common ones, as a number that sorts as they do.
+    /// The eight bytes after the common prefix, big-endian, so that the number sorts like the bytes.
     head: u64,
     /// Any version of the key: it has the key's bytes.
     pub(super) version: Record,
@@ -36,16 +36,16 @@ pub(super) struct Entry {
     pub(super) versions: Versions,
 }
 
-/// What is known of a page without a look at its keys.
+/// Aggregates that let counts and scans skip a page's keys.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Summary {
-    /// How many keys have no tombstone behind their last put.
+    /// The number of keys whose newest change is a put.
     pub(super) alive: usize,
     /// No key was deleted later than this.
     pub(super) last_deletion: Option<Revision>,
 }
 
-/// The keys between two places.
+/// A sorted run of adjacent keys.
 ///
 /// # Invariants
 /// - Keys ascend, and so do heads.
@@ -106,7 +106,7 @@ impl Page {
         core::mem::replace(self, Self { entries, ..*self })
     }
 
-    /// Some of the keys, with their changes to be added to.
+    /// The keys at these positions, with mutable access to their changes.
     pub(super) fn changes(
         &mut self,
         range: Range<usize>,
@@ -117,7 +117,7 @@ impl Page {
             .map(|Entry { version, versions, .. }| (&*version, Changes::new(versions, summary)))
     }
 
-    /// How many keys have no tombstone behind their last put.
+    /// The number of keys whose newest change is a put.
     pub(super) fn alive(&self) -> usize {
         self.summary.alive
     }
@@ -132,7 +132,7 @@ impl Page {
         self.summary = self.entries.iter().fold(Summary::default(), add);
     }
 
-    /// How many of some of the keys have none.
+    /// Like `alive`, for the entries at these positions.
     pub(super) fn alive_among(&self, range: Range<usize>) -> usize {
         self.entries[range].iter().filter(|entry| !entry.versions.is_ended()).count()
     }
@@ -179,12 +179,12 @@ impl Page {
         }
     }
 
-    /// Adds a key behind the others, to a page that is being filled in order.
+    /// Appends a key that is greater than all others in the page.
     pub(super) fn push(&mut self, version: Record, versions: Versions) {
         self.insert(self.entries.len(), version, versions);
     }
 
-    /// Lets go of the keys that `keeps` does not want. How many went.
+    /// Removes the keys that `keeps` rejects, and returns their count.
     pub(super) fn retain(
         &mut self,
         mut keeps: impl FnMut(&mut Record, &mut Versions) -> bool,
@@ -201,7 +201,7 @@ impl Page {
         gone
     }
 
-    /// Adds the keys of the page behind it, for which there is room.
+    /// Merges the next page into this one, which must have room.
     pub(super) fn append(&mut self, behind: Self) {
         let entries = behind.entries.into_iter();
         entries.for_each(|entry| self.push(entry.version, entry.versions));
@@ -220,7 +220,7 @@ impl Page {
         upper
     }
 
-    /// Keys that ascend have in common what the first and the last have in common.
+    /// Recomputes the common prefix. For sorted keys, it is that of the first and the last.
     fn lengthen_skip(&mut self) {
         let (Some(first), Some(last)) = (self.entries.first(), self.entries.last()) else { return };
         let pairs = first.version.key().iter().zip(last.version.key());
@@ -252,8 +252,8 @@ impl Page {
     }
 }
 
-/// The eight bytes of a key behind `skip`. Where it ends before them there are zeros, so a key can
-/// have the head of a longer one, but never a greater head.
+/// The eight bytes of a key after `skip`, padded with zeros. A key can thus have the same head as a longer
+/// key that it is a prefix of, but never a greater one.
 fn head(key: &[u8], skip: usize) -> u64 {
     let rest = &key[skip.min(key.len())..];
     if let Some((bytes, _)) = rest.split_first_chunk::<8>() {

@@ -7,7 +7,7 @@ use crate::store::fragmentation::CacheBypass;
 use crate::store::v3::Revision;
 use crate::store::v3::history::Moved;
 
-/// A longer list is not copied in a slice.
+/// Defragmentation does not copy a longer list, which would take too long for a slice.
 const REALLOCATED_CHANGES_MAX: usize = 256;
 
 /// The changes of one key, oldest first.
@@ -31,8 +31,8 @@ pub(in crate::store::v3) enum Versions {
 pub(in crate::store::v3) struct Several {
     /// Ascending, without repetition.
     all: Vec<Revision>,
-    /// So many of the first have gone: the rest is moved once they are half of the list, and not with
-    /// each slice of a compaction.
+    /// The number of compacted entries at the front of `all`. They are removed only once they are half of the
+    /// list, so that the rest is not shifted in each slice of a compaction.
     gone: usize,
     /// The newest is a tombstone.
     is_ended: bool,
@@ -101,7 +101,7 @@ impl Versions {
         }
     }
 
-    /// Lets go of the oldest changes. At least one is left.
+    /// Removes the oldest `count` changes. At least one must remain.
     pub(in crate::store::v3) fn forget(&mut self, count: usize) {
         if let Self::Two { places, is_ended } = self
             && count > 0
@@ -163,12 +163,12 @@ impl Versions {
         }
     }
 
-    /// Adds a put behind the newest change.
+    /// Appends a put.
     pub(in crate::store::v3) fn put(&mut self, place: Revision) {
         self.push(place, false);
     }
 
-    /// Adds a tombstone behind the newest put.
+    /// Appends a tombstone. The newest change must be a put.
     pub(in crate::store::v3) fn end(&mut self, place: Revision) {
         assert!(!self.is_ended(), "a tombstone ends a version");
         self.push(place, true);
@@ -216,7 +216,7 @@ impl Versions {
         self.behind(None)
     }
 
-    /// The changes behind a place; all of them if there is none.
+    /// The changes after a place, or all changes for `None`.
     pub(in crate::store::v3) fn behind(
         &self,
         place: Option<Revision>,
