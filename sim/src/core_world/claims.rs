@@ -2,7 +2,7 @@
 //!
 //! At a sample of the promises that leave a member, its disk is copied as a power cut at that
 //! moment would leave it at worst, and a member is recovered from the copy. It must know the vote,
-//! hold the entry, or stand on the snapshot that was promised (`reliability.md`, 1). An answer to a
+//! hold the entry, or stand on the snapshot that was promised. An answer to a
 //! client promises as much: a restart never shows an older state.
 
 use quorra_core::identity::MemberId;

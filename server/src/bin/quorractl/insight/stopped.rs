@@ -85,7 +85,7 @@ pub(super) fn findings(directory: &str, wal_dir: Option<&str>) -> Result<Value, 
         json!({
             "id": "torn-tail", "level": "note", "what": "The WAL ends in an incomplete write",
             "evidence": format!("{} at offset {}: {}.", tail.file, tail.offset, tail.reason),
-            "follows": "The write was never acknowledged, and the next start discards it.",
+            "follows": "The next start discards it. It was never acknowledged, unless the disk damaged it later.",
             "mend": "",
         })
     }));
