@@ -1,4 +1,4 @@
-//! The replica's door: everything that can come in, and everything that can go out.
+//! The replica's interface: all of its inputs and effects.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -32,7 +32,7 @@ pub struct ReadId(pub u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct JobId(pub u64);
 
-/// A password as a client gave it. It is never printed.
+/// A plaintext password from a client. `Debug` redacts it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Password(pub Bytes);
 
@@ -42,28 +42,29 @@ impl fmt::Debug for Password {
     }
 }
 
-/// Work that needs what the core must not have: chance, or time.
+/// Work that the driver does for the replica, because it needs randomness or I/O, or is too slow for the
+/// event loop.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Job {
-    /// As many random bytes, fit for secrets.
+    /// Generate this many cryptographically secure random bytes.
     Secret(usize),
     /// Hash this with bcrypt, at the cost that the operator chose.
     HashPassword(Password),
     /// Find out whether this password has that hash.
     VerifyPassword {
-        /// What is stored.
+        /// The stored hash.
         hash: PasswordHash,
-        /// What was given.
+        /// The password that the client sent.
         password: Password,
     },
-    /// Sign a token that says who this is.
+    /// Sign a JWT for a user.
     SignToken {
         /// A v3 user.
         user: String,
-        /// Of users and roles, when he was known.
+        /// The auth revision at which the user was authenticated.
         revision: u64,
     },
-    /// Find out what a signed token says.
+    /// Verify a JWT and return its claims.
     ReadToken(String),
     /// Work on the backup target. Only after [`Replica::enable_backups`](super::Replica::enable_backups).
     Backup(backup::Task),
@@ -72,20 +73,20 @@ pub enum Job {
     Import(Box<ImportReport>),
 }
 
-/// What a signed token says.
+/// The claims of a verified JWT.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bearer {
-    /// Whose it is.
+    /// The user to whom the token was issued.
     pub user: String,
-    /// Of users and roles, when he was known.
+    /// The auth revision at which the user was authenticated.
     pub revision: u64,
-    /// When it ends.
+    /// When the token expires.
     pub end: WallTime,
 }
 
 impl Job {
-    /// What a driver answers that has neither chance nor time to lose: simulators, fuzzers and
-    /// tests. Its hashes hide nothing, and its secrets are known.
+    /// A fast, deterministic result for simulators, fuzzers and tests. It is insecure: hashes contain the
+    /// password, and secrets are constant.
     #[must_use]
     pub fn simulated(self) -> JobResult {
         let hash = |password: &Password| PasswordHash(format!("hash of {:?}", password.0));
@@ -108,7 +109,7 @@ impl Job {
     }
 }
 
-/// What came of a job.
+/// The result of a job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JobResult {
     /// See [`Job::Secret`].
@@ -127,7 +128,7 @@ pub enum JobResult {
     Import(ImportNext),
 }
 
-/// What members say to each other.
+/// A message between members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
     /// Consensus.
@@ -135,33 +136,34 @@ pub enum Message {
     /// A follower's client wants this command in the log. Sent once, to the leader. The payload
     /// begins with the identity by which the sender recognises its command at apply.
     Forward(Bytes),
-    /// The leader refused a forwarded command before it reached the log.
+    /// The leader refused a forwarded command before appending it.
     Refuse {
         /// The counter of the command's identity.
         counter: u64,
-        /// For which start of the sender.
+        /// The incarnation of the member that forwarded the command.
         incarnation: Incarnation,
-        /// Why.
+        /// The reason for the refusal.
         failure: super::Failure,
     },
-    /// What the sender tells of itself from time to time.
+    /// The sender's periodic report about itself.
     Report(super::Report),
-    /// By the sender's log the receiver has published itself, last in this start of it. Said before
-    /// anything that an election depends on: one that begins with an empty disk must know that it
-    /// is not new.
+    /// The sender's state shows that the receiver has published itself, most recently in this incarnation.
+    ///
+    /// Sent before every election message, so that a member that starts with an empty disk learns that it has
+    /// run before.
     Published(Incarnation),
-    /// A client of the sender wants to know a lease's time, which only the leader can tell.
+    /// A lease keep-alive or time-to-live request, forwarded to the leader, which alone tracks expiry.
     LeaseQuestion {
-        /// By which the sender recognises the answer.
+        /// Matches the response to this request.
         number: u64,
         /// Which lease.
         lease: LeaseId,
-        /// Whether it is kept alive.
+        /// Whether the request is a keep-alive.
         renews: bool,
     },
-    /// The answer to it.
+    /// The leader's response to a `LeaseQuestion`.
     LeaseAnswer {
-        /// Of the question.
+        /// The number of the request.
         number: u64,
         /// None if there is no such lease.
         time: Option<super::LeaseTime>,
@@ -180,21 +182,21 @@ pub enum Message {
         term: raft::Term,
         /// The counter of the command's identity.
         counter: u64,
-        /// The start of the member that forwarded it.
+        /// The incarnation of the member that forwarded the command.
         incarnation: Incarnation,
-        /// Why.
+        /// The reason for the refusal.
         failure: super::Failure,
     },
     /// The sender's progress and links.
     Condition(Box<super::Condition>),
-    /// The leader is about to hand over to the receiver.
+    /// The leader is about to transfer leadership to the receiver.
     Transfer {
         /// The leader's term.
         term: raft::Term,
-        /// Why.
+        /// The reason for the transfer.
         reason: super::LeaderReason,
     },
-    /// The sender has handed over to the receiver, and its leases had these times left.
+    /// The remaining TTLs of leases, from a leader that has transferred leadership to the receiver.
     LeaseTimes(super::LeaseTimes),
 }
 
@@ -223,16 +225,16 @@ impl Message {
 /// What can happen to a replica.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// Time has passed, or nothing else has.
+    /// A timer tick, which lets the replica act on its deadlines.
     Tick,
-    /// A peer said this.
+    /// A message from a peer.
     Peer(MemberId, Message),
     /// The connection to a peer is up: both directions, after its handshake.
     Connected {
-        /// Who.
+        /// The peer's ID.
         peer: MemberId,
-        /// The highest entry that this member ever acknowledged to that peer, as the peer
-        /// remembers it (`Replica::acknowledged_by` is what the other side tells).
+        /// The highest entry that this member ever acknowledged to the peer, as the peer's
+        /// `Replica::acknowledged_by` reports it.
         acknowledged: raft::Position,
     },
     /// A peer reports the highest format level that it supports.
@@ -241,10 +243,12 @@ pub enum Input {
     Removed(MemberId),
     /// The connection to a peer is gone; what was in flight may be lost.
     Disconnected(MemberId),
-    /// A client asks for this.
+    /// A client request.
     Request(RequestId, Request),
-    /// The client is gone; nothing of the request but its effect on the store may remain. A read
-    /// on its way may still be answered: if it opens a watch or a listing, that is cancelled again.
+    /// The client is gone, so the request's resources are released. A write may still take effect.
+    ///
+    /// A read in progress may still get a reply. If that opens a watch or a listing, the driver cancels the
+    /// request again.
     Cancel(RequestId),
     /// Everything up to and including this ticket of this lane is on stable storage.
     Durable(Lane, Ticket),
@@ -256,21 +260,21 @@ pub enum Input {
     Job(JobId, JobResult),
     /// A peer reports whether it has reached its memory limit.
     PeerMemory {
-        /// Who.
+        /// The peer's ID.
         peer: MemberId,
         /// It has reached the limit.
         is_short: bool,
     },
-    /// Whether the process has no memory to spare: clients can read and delete only.
+    /// Reports whether this process has reached its memory limit. At the limit, clients can only read and
+    /// delete.
     Memory {
-        /// It has none.
+        /// It has reached the limit.
         is_short: bool,
     },
     /// The driver's turn has no more inputs: submit one log batch, start one read-index round,
     /// apply what is committed. A driver sends it at the end of every turn that had an input.
     Flush,
-    /// The operating system asks this member to go: hand leadership over, then
-    /// [`Effect::Stop`] with [`StopReason::Asked`].
+    /// Shut down gracefully: transfer leadership, then emit [`Effect::Stop`] with [`StopReason::Asked`].
     Stop,
 }
 
@@ -289,28 +293,28 @@ pub enum Effect {
     Job(JobId, Job),
     /// The membership has changed: open and close connections accordingly.
     Members,
-    /// Tell the operator.
+    /// Report an event to the operator.
     Notice(raft::Notice),
-    /// The member must end, for this reason. Nothing follows.
+    /// The member must exit, for this reason. No further effect follows.
     Stop(StopReason),
 }
 
-/// Why a member ends itself.
+/// Why a member exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StopReason {
-    /// It was asked to, and has handed leadership over as far as it could.
+    /// A shutdown was requested. The member has transferred leadership if it could.
     Asked,
     /// It was removed from the cluster.
     Removed,
-    /// Another process has started as this member since: of two with one identity, which could
-    /// vote twice, the earlier one goes.
+    /// A newer process has started with this member's ID. Two processes with one ID could vote twice, so the
+    /// older one exits.
     Superseded,
-    /// A write or sync failed: what the disk holds is unknown, so nothing may be claimed.
+    /// A write or fsync failed. The disk's contents are unknown, so the member may acknowledge nothing more.
     Disk(Lane, DiskFailure),
-    /// An entry that the cluster committed cannot be understood by this build.
+    /// This version cannot decode the committed entry at this index.
     UnknownCommand(raft::Index),
-    /// The cluster has committed another entry at this index than this member: too many members
-    /// have lost what they had acknowledged.
+    /// The cluster and this member have committed different entries at this index, because too many members
+    /// have lost acknowledged entries.
     Overruled(raft::Index),
     /// It was started to import, but its cluster has data of its own.
     ImportTooLate,
@@ -323,13 +327,13 @@ pub struct Effects {
 }
 
 impl Effects {
-    /// Nothing to do yet.
+    /// Creates an empty queue.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Adds an effect behind the others.
+    /// Appends an effect.
     pub fn push(&mut self, effect: Effect) {
         self.queue.push_back(effect);
     }

@@ -6,7 +6,7 @@ use super::{Effect, Effects, Failure, Replica, Reply, StopReason, clients, impor
 use crate::limits;
 
 impl Replica {
-    /// The turn has no more inputs: what was gathered leaves, what is committed is applied.
+    /// Ends a turn: submits the batched proposals and reads, and applies committed entries.
     pub(super) fn on_flush(&mut self, effects: &mut Effects) {
         self.load_snapshot(effects);
         if self.stopped {
@@ -39,7 +39,8 @@ impl Replica {
         if self.reads.len() > 0 && !self.is_fenced() {
             let last = self.raft.last();
             self.answer_reads(effects);
-            // Some waited for a round to know who asks, and write something now.
+            // Writes that waited for a read-index round to authenticate their client may have been proposed
+            // just now.
             if self.raft.last() != last {
                 self.submit(effects);
                 self.drain_raft(effects);
@@ -68,7 +69,7 @@ impl Replica {
         }
     }
 
-    /// Answers the reads that the applied state is new enough for, as far as a turn's time goes.
+    /// Serves the reads whose read index is applied, up to the turn's budget of keys.
     fn answer_reads(&mut self, effects: &mut Effects) {
         let mut reads = self.reads.release(self.machine.readable_index()).into_iter();
         let until = self.machine.state().v3().visited() + limits::READ_KEYS_PER_TURN;
@@ -132,7 +133,7 @@ impl Replica {
     }
 
     fn deliver_watches(&mut self, effects: &mut Effects) {
-        // An import replaces the store, and the watches that were opened before it would never hear again.
+        // An import replaces the store, so watches opened before it would never get another event.
         if self.is_importing() {
             for id in self.watches.end_streams(self.machine.state_mut()) {
                 self.reply(id, Err(Failure::Importing), effects);

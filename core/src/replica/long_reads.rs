@@ -1,4 +1,4 @@
-//! Knows whose long reads are pending, so that the client with the most gives way when there are too many.
+//! Tracks pending long reads by client, so that under overload the client with the most is refused first.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ impl LongReads {
         self.clients.insert(read, None);
     }
 
-    /// Requests that were not added are ignored: a write is never given up.
+    /// Records the client of a read. Requests that were not added are ignored, so a write is never aborted.
     pub(super) fn assign(&mut self, read: RequestId, client: u64) {
         if let Some(unknown @ None) = self.clients.get_mut(&read) {
             *unknown = Some(client);
@@ -34,7 +34,7 @@ impl LongReads {
         }
     }
 
-    /// Whether any read can give way.
+    /// Whether any read has a known client, and can therefore be refused.
     pub(super) fn has_clients(&self) -> bool {
         !self.by_client.is_empty()
     }

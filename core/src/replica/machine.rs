@@ -1,4 +1,5 @@
-//! The state machine at work: committed entries in, outcomes out, long work in slices.
+//! Drives the state machine: applies committed entries, collects their outcomes, and runs long work in
+//! slices.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -16,13 +17,13 @@ use crate::store::v3::LeaseId;
 use crate::store::{Outcome, Session, State, WorkId};
 use crate::time::{Duration, Instant};
 
-/// What a client is to be told.
+/// A finished request and its result.
 pub(super) type Settled = (RequestId, Result<Response, Failure>);
 
-/// The requests whose answer is being worked out.
+/// The requests that wait for sliced work.
 ///
 /// # Invariants
-/// - Each map is the other one turned around.
+/// - `requests` and `works` are inverses of each other.
 #[derive(Default)]
 struct Works {
     requests: BTreeMap<WorkId, RequestId>,
@@ -38,7 +39,7 @@ impl Works {
         self.works.insert(request, work);
     }
 
-    /// The work is done: who waited for it.
+    /// Removes finished work, and returns the request that waited for it.
     fn finish(&mut self, work: WorkId) -> Option<RequestId> {
         let request = self.requests.remove(&work)?;
         self.works.remove(&request);
@@ -46,7 +47,7 @@ impl Works {
         Some(request)
     }
 
-    /// Nobody waits any more: what was worked on.
+    /// Removes a cancelled request, and returns its work.
     fn cancel(&mut self, request: RequestId) -> Option<WorkId> {
         let work = self.works.remove(&request)?;
         self.requests.remove(&work);
@@ -56,38 +57,38 @@ impl Works {
 }
 
 /// # Invariants
-/// - `applied` never goes back, and never passes what is committed and durable here.
-/// - Every unfinished work that somebody waits for is in `works`.
+/// - `applied` never decreases, and never passes what is committed and durable here.
+/// - All unfinished work that a request waits for is in `works`.
 pub(super) struct Machine {
     state: State,
     applied: Position,
-    /// What this member may have shown before its restart is not behind this entry, or it is in
-    /// the log of any leader of a later term.
+    /// Bounds what this member may have served before its restart. The state has caught up once it has
+    /// applied this index, or any entry of a later term.
     recovered: Position,
     caught_up: bool,
     hashes: Hashes,
     works: Works,
-    /// States that snapshots have taken the place of, while they are taken apart.
+    /// States that snapshots have replaced. They are freed one slice at a time.
     replaced: Vec<State>,
-    /// Leases that were granted or revoked since somebody asked, in the term of the last entry.
+    /// Leases granted or revoked since the last `take_changed_leases`, in the term of the last applied entry.
     changed_leases: Vec<LeaseId>,
-    /// Who has logged in, or out, since somebody asked.
+    /// Logins and token invalidations since the last `take_sessions`.
     sessions: Vec<Session>,
-    /// What was carried out in the last turn.
+    /// The v3 operations that completed in the last turn.
     operations: Vec<Operation>,
     administered: Vec<Body>,
-    /// What takes several turns, and since when.
+    /// The name and start time of each operation that spans several turns.
     begun: BTreeMap<WorkId, (&'static str, Instant)>,
 }
 
-/// A command of v3's API that was carried out here.
+/// A v3 command that this member has applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Operation {
-    /// What etcd calls it.
+    /// etcd's name for the operation.
     pub name: &'static str,
-    /// Whether it did what it says. It may also find that it was compacted.
+    /// Whether it succeeded. A compacted-revision error also counts as success.
     pub succeeded: bool,
-    /// None if it was over in the turn in which it was begun.
+    /// How long it took. Zero if it finished in the turn in which it began.
     pub took: Duration,
 }
 
@@ -127,7 +128,7 @@ impl Machine {
         self.applied
     }
 
-    /// Requests whose answer is being worked out, or told.
+    /// The number of requests that wait for sliced work, plus the open v2 listings.
     pub(super) fn works(&self) -> usize {
         self.works.requests.len() + self.state.v2().listings()
     }
@@ -147,13 +148,13 @@ impl Machine {
         }
     }
 
-    /// How far a read sees: an entry that is still being worked off does not show yet.
+    /// The highest index that reads can see. An entry that is still being applied in slices is not visible.
     pub(super) fn readable_index(&self) -> Index {
         let applied = self.applied.index;
         if self.state.is_blocked() { applied.previous() } else { applied }
     }
 
-    /// Whether the state is at least as new as anything this member showed before its restart.
+    /// Whether the state is at least as new as anything this member served before its restart.
     pub(super) fn has_caught_up(&self) -> bool {
         self.caught_up && !self.state.is_blocked()
     }
@@ -164,23 +165,23 @@ impl Machine {
         self.hashes.with(self.state.hash().map(|hash| (index, hash)))
     }
 
-    /// The same, whether or not the newest entry is still being worked off.
+    /// Like `has_caught_up`, but also true while the newest entry is still being applied in slices.
     pub(super) fn has_applied_enough(&self) -> bool {
         self.caught_up
     }
 
-    /// Whether there is something to apply or to work off.
+    /// Whether there are entries to apply or slices to run.
     pub(super) fn has_work(&self, raft: &Raft) -> bool {
         self.state.has_work()
             || !self.replaced.is_empty()
             || self.applied.index < raft.applicable_index()
     }
 
-    /// Applies what may be applied, up to the turn's budget, and works off one slice. True when the
-    /// membership changed.
+    /// Applies committed, durable entries up to the turn's budget, and runs one slice of long work. Returns
+    /// whether the membership changed.
     ///
     /// # Errors
-    /// The index of an entry that this build does not understand.
+    /// The index of an entry that this version cannot decode.
     pub(super) fn apply(
         &mut self,
         now: Instant,
@@ -188,7 +189,7 @@ impl Machine {
         writes: &mut Writes,
         settled: &mut Vec<Settled>,
     ) -> Result<bool, Index> {
-        // What a leader cut off was never committed, so it was never shown.
+        // Entries that a leader has truncated were never committed, so no client has seen them.
         self.recovered.index = self.recovered.index.min(raft.last().index);
         self.caught_up |= self.applied.index >= self.recovered.index;
         if self.caught_up {
@@ -199,7 +200,8 @@ impl Machine {
         let mut membership_changed = false;
         let (mut bytes, mut directories) = (0, 0);
         let until = self.state.v3().visited() + limits::APPLY_KEYS_PER_TURN;
-        // A put that keeps its value copies more than it carries.
+        // A put with `ignore_value` copies more bytes than its entry has, so the store's growth is limited
+        // too.
         let grown = self.state.v3().bytes() + limits::APPLY_BYTES_PER_TURN as u64;
         for _ in 0..limits::APPLY_ENTRIES_PER_TURN {
             self.note_hash();
@@ -225,7 +227,7 @@ impl Machine {
                 self.changed_leases.clear();
             }
             self.changed_leases.extend(applied.lease);
-            // Whoever logged in before this member's start has to do it again (etcd).
+            // Replayed logins create no tokens: as in etcd, clients must authenticate again after a restart.
             self.sessions.extend(applied.session.filter(|_| next > self.recovered.index));
             if let Some(body) = applied.administered.filter(|_| next > self.recovered.index) {
                 self.administered.push(*body);
@@ -245,7 +247,7 @@ impl Machine {
         Ok(membership_changed)
     }
 
-    /// What was carried out in the last turn.
+    /// The v3 operations that completed in the last turn.
     pub(super) fn operations(&self) -> &[Operation] {
         &self.operations
     }
@@ -265,12 +267,12 @@ impl Machine {
         }
     }
 
-    /// The leases that were granted or revoked since this was asked last.
+    /// Takes the leases that were granted or revoked since the last call.
     pub(super) fn take_changed_leases(&mut self) -> Vec<LeaseId> {
         core::mem::take(&mut self.changed_leases)
     }
 
-    /// The same of those who have logged in, or out.
+    /// Takes the logins and token invalidations since the last call.
     pub(super) fn take_sessions(&mut self) -> Vec<Session> {
         core::mem::take(&mut self.sessions)
     }
@@ -295,7 +297,7 @@ impl Machine {
         }
     }
 
-    /// Works off one slice.
+    /// Runs one slice of long work.
     fn work(&mut self, now: Instant, settled: &mut Vec<Settled>) {
         self.replaced.pop_if(State::dismantle);
         if !self.state.has_work() && !self.state.has_lent() {
@@ -319,13 +321,14 @@ impl Machine {
         }
     }
 
-    /// What is told of a read of the state; none when the answer is still being worked out.
+    /// Converts a read's outcome to its result. Returns `None` if the read continues in slices.
     pub(super) fn settle_read(
         &mut self,
         id: RequestId,
         outcome: Outcome,
     ) -> Option<Result<Response, Failure>> {
-        // The next slice refuses the excess, when it is known whose reads these are.
+        // Admit more than the limit for now. The next slice refuses the excess fairly, once the clients of
+        // these reads are known.
         let factor = if self.works.reads.has_clients() { 2 } else { 1 };
         match outcome {
             Outcome::Later(work)
@@ -345,7 +348,7 @@ impl Machine {
         }
     }
 
-    /// The client is gone, or has all that it asked for: nobody waits for its work any more.
+    /// Releases the work or listing of a request whose client has gone, or has its whole response.
     pub(super) fn cancel(&mut self, request: RequestId) {
         self.state.v2_mut().end_listing(ListingId(request.0));
         if let Some(work) = self.works.cancel(request) {
@@ -366,7 +369,7 @@ impl Machine {
         self.state = state;
     }
 
-    /// A snapshot takes the state's place. Whoever waited for work of the old one will not get it.
+    /// Replaces the state with a snapshot. Returns the requests whose work on the old state is lost.
     pub(super) fn replace(&mut self, mut state: State, at: Position) -> Vec<RequestId> {
         assert!(at.index > self.applied.index, "a snapshot only moves the state forward");
         state.succeed(&mut self.state);

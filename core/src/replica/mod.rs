@@ -1,13 +1,13 @@
-//! The consensus-replicated state machine behind one door: inputs in, effects out.
+//! The replicated state machine of one member, without I/O: inputs in, effects out.
 //!
-//! [`Replica`] ties together Raft, the log, and the stores. Its driver (in production a mio loop
-//! around `quorra-net`'s `Host`, in the simulator a virtual world) tells it what happened and
-//! carries out what it asks for. It never waits, never fails, and its work for one input is
-//! bounded: long work is a resumable machine that is worked off in slices.
+//! [`Replica`] ties together Raft, the log, and the stores. Its driver (in production a mio loop around
+//! `quorra-net`'s `Host`, in the simulator a virtual world) feeds it inputs and carries out its effects. It
+//! never blocks, never fails, and does bounded work for each input: long work is resumable, and runs in
+//! slices.
 //!
-//! **Orders go at once, claims wait.** Every effect may be carried out immediately. What promises
-//! something about this member's disk stays inside until the disk has answered, so that no driver
-//! can get the order wrong.
+//! **Every effect may be carried out immediately.** A message that promises something about this member's
+//! disk (a *claim*) is held back inside the replica until the write is durable, so no driver can get the
+//! order wrong.
 //!
 //! # A write, followed through
 //!
@@ -21,15 +21,14 @@
 //!         -> writes        the identity is recognised: Reply
 //! ```
 //!
-//! A linearizable read joins the turn's one read-index round (`reads`) and is answered from the
-//! store when the confirmed index is applied. A serializable read goes straight to the store.
+//! A linearizable read joins the turn's one read-index round (`reads`) and is answered from the store when
+//! the confirmed index is applied. A serializable read goes straight to the store.
 //!
 //! # Invariants
-//!
-//! - Only entries that are committed *and* durable here are applied: a restart never shows an older
+//! - Only entries that are committed *and* durable here are applied, so a restart never exposes an older
 //!   revision.
-//! - Each request is replied to once (a watch: opened once), whatever happens; when its outcome is
-//!   unknown, it is told so after etcd's time.
+//! - Each request gets exactly one reply, and a watch is opened once. A request whose outcome is unknown
+//!   fails after etcd's request timeout.
 
 mod backups;
 mod clients;
@@ -130,7 +129,8 @@ pub struct Replica {
     duties: Duties,
     promoter: Promoter,
     compactor: Compactor,
-    /// None once the log holds a command that was made in it.
+    /// This member's incarnations since its data directory was created. `None` once the log holds a command
+    /// that one of them proposed.
     life: Option<Life>,
     beginning: Beginning,
     repair: Option<Repair>,
@@ -142,9 +142,9 @@ pub struct Replica {
     importer: Option<Importer>,
     source_reads: SourceReads,
     leader_changed_at: Option<Instant>,
-    /// Who waits until somebody else leads, and for how long.
+    /// Requests that wait for a leadership transfer, each with its target and deadline.
     handovers: Vec<(RequestId, MemberId, Instant)>,
-    /// Who is told that there is no space once all members know it, and by when in any case.
+    /// Requests that fail with `NoSpace` once the NOSPACE alarm is applied, or else at their deadline.
     alarming: Vec<(RequestId, Instant)>,
     stopping_since: Option<Instant>,
     farewells: Farewells,
@@ -155,7 +155,7 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Puts together what recovery found. `first` is what a new log begins with.
+    /// Builds a replica from the recovered parts. `first` is the initial batch of a new log.
     fn assemble(
         options: Options,
         mut parts: life::recovery::Parts,
@@ -167,7 +167,7 @@ impl Replica {
         state.v2_mut().keep_events(options.v2_history_events);
         let mut raft_options = options.raft.clone();
         raft_options.id = identity.member;
-        // Whether an empty entry was applied before the restart, no read can tell.
+        // Empty entries change nothing that a read can see, so reads need not wait for them after a restart.
         let last_change = restored.tail.iter().rfind(|entry| entry.kind != raft::EntryKind::Empty);
         let index = last_change.map_or(applied.index, |entry| entry.index);
         let recovered = Position { term: restored.hard_state.term, index };
@@ -224,7 +224,7 @@ impl Replica {
         }
     }
 
-    /// Something happened: adds what is to be done about it.
+    /// Handles one input, and appends the resulting effects.
     pub fn step(&mut self, now: Now, input: Input, effects: &mut Effects) {
         if self.stopped {
             return;
@@ -272,7 +272,7 @@ impl Replica {
         self.machine.assign_work(request, client);
     }
 
-    /// When [`Input::Tick`] is wanted next; in the past while work is left.
+    /// When the next [`Input::Tick`] is due. The time is in the past while work is pending.
     #[must_use]
     pub fn deadline(&self) -> Instant {
         if self.has_work() {
@@ -307,8 +307,8 @@ impl Replica {
         ])
     }
 
-    /// While it is frozen, a leader expires, compacts, imports and backs up nothing. That keeps the data
-    /// of a member that serves no clients, who could not renew their leases.
+    /// A frozen leader expires, compacts, imports and backs up nothing. This preserves the data of a member
+    /// that serves no clients, since they cannot renew their leases.
     pub fn freeze(&mut self, is_frozen: bool) {
         if core::mem::replace(&mut self.is_frozen, is_frozen) && !is_frozen {
             // A removal by the other history no longer counts. A real one is reported again.
@@ -369,7 +369,7 @@ impl Replica {
         self.advance_stop(effects);
     }
 
-    /// Gives a learner its vote, if one has kept up for long enough.
+    /// Promotes a learner that has kept up with the log for long enough.
     fn promote_learner(&mut self, effects: &mut Effects) {
         let (now, interval) = (self.now.monotonic, self.options.raft.election_timeout);
         let members = self.machine.state().membership();
@@ -378,7 +378,7 @@ impl Replica {
         }
     }
 
-    /// Tells clients whose time is up.
+    /// Fails the requests whose deadline has passed.
     fn expire(&mut self, effects: &mut Effects) {
         let now = self.now.monotonic;
         while let Some(expired) = self.proposals.writes.expire(now) {
@@ -478,8 +478,8 @@ impl Replica {
         }
     }
 
-    /// A received snapshot was read back from disk: its placeholder becomes the state, unless the log
-    /// has meanwhile come further.
+    /// Installs a received snapshot that was read back from disk. Its placeholder becomes the state, unless
+    /// the log has overtaken the snapshot in the meantime.
     fn install(&mut self, installed: Installed, effects: &mut Effects) {
         let configuration = installed.placeholder.configuration();
         let heals = self.raft.fenced_at().is_some();
@@ -497,7 +497,7 @@ impl Replica {
         if heals && let Some(leader) = self.raft.leader() {
             self.raft.chunk_received(leader, installed.snapshot(), None, &mut self.out);
         }
-        // What is skipped may have ended tokens.
+        // The entries that the snapshot skips may have invalidated tokens.
         let rules = installed.placeholder.v3_auth().revision();
         if rules != self.machine.state().v3_auth().revision() {
             self.sessions.change(self.now.monotonic, Session::AllEnded);

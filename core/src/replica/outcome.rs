@@ -1,5 +1,4 @@
-//! What Raft wants after each input: messages, reads of the disk, snapshots, and words for the
-//! operator.
+//! Handles Raft's output after each input: messages, disk reads, snapshots, and notices for the operator.
 
 use alloc::vec::Vec;
 
@@ -9,7 +8,7 @@ use crate::identity::MemberId;
 use crate::raft::{self, Notice, RoleName};
 
 impl Replica {
-    /// Carries out what Raft wants, until it wants nothing more.
+    /// Processes Raft's output until none is left.
     pub(super) fn drain_raft(&mut self, effects: &mut Effects) {
         if wants_nothing(&self.out) {
             return;

@@ -1,4 +1,4 @@
-//! What a replica shows of itself: to answers, statistics and checkers. Nothing here changes it.
+//! Read-only accessors of the replica, for responses, metrics and the simulator's checkers.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -41,8 +41,7 @@ impl Replica {
         self.member
     }
 
-    /// What the cluster knows of this member, as applied here; none before it was added and after its
-    /// removal.
+    /// This member's record in the applied membership. `None` before it is added and after it is removed.
     #[must_use]
     pub fn member(&self) -> Option<&Member> {
         self.membership().members.get(&self.member)
@@ -54,7 +53,7 @@ impl Replica {
         self.member().is_some_and(|member| member.is_learner)
     }
 
-    /// Whether this member's disk holds anything of its log: a restart would know of this life.
+    /// Whether any of this member's log is on disk, so that a restart would not be taken for a first start.
     #[must_use]
     pub fn has_log(&self) -> bool {
         self.storage.has_log()
@@ -72,7 +71,7 @@ impl Replica {
         proposals::timeout(&self.options)
     }
 
-    /// What every answer tells beside its content, as of now.
+    /// The current response header.
     #[must_use]
     pub fn header(&self) -> Header {
         let state = self.machine.state();
@@ -84,20 +83,19 @@ impl Replica {
         }
     }
 
-    /// Changes of this member's clients whose outcome is not known yet.
+    /// The number of this member's proposals whose outcome is not known yet.
     #[must_use]
     pub fn writes_waiting(&self) -> usize {
         self.proposals.writes.len()
     }
 
-    /// The cluster's time, as well as this member can tell: times to live count by it.
+    /// This member's estimate of the cluster time, against which v2 TTLs are measured.
     #[must_use]
     pub fn time(&self, now: Now) -> WallTime {
         self.clock.read(now)
     }
 
-    /// Whether this member leads a cluster that has no key yet, as far as can be: it has applied
-    /// everything that was committed before its term.
+    /// Whether this member leads, has applied all earlier terms, and has found no cluster key in them.
     #[must_use]
     pub fn lacks_key(&self) -> bool {
         self.raft.role() == RoleName::Leader
@@ -116,7 +114,7 @@ impl Replica {
         self.state().witnessed().client_write.map(|stamp| self.since(now, stamp))
     }
 
-    /// How long ago the cluster key was drawn. None if it came from a snapshot.
+    /// How long ago the cluster key was generated. None if it came from a snapshot.
     #[must_use]
     pub fn since_cluster_key(&self, now: Now) -> Option<Duration> {
         self.state().witnessed().cluster_key.map(|stamp| self.since(now, stamp))
@@ -126,31 +124,31 @@ impl Replica {
         Duration::from_nanos(u64::try_from(self.time(now).0.saturating_sub(stamp.0)).unwrap_or(0))
     }
 
-    /// What was carried out of v3's API in the last turn, whoever asked for it.
+    /// The v3 operations that completed in the last turn, whichever member proposed them.
     #[must_use]
     pub fn operations(&self) -> &[Operation] {
         self.machine.operations()
     }
 
-    /// Whether a snapshot of the leader's is coming in, to take the state's place.
+    /// Whether this member is receiving or installing a snapshot from the leader.
     #[must_use]
     pub fn is_installing(&self) -> bool {
         self.installation().is_some()
     }
 
-    /// The progress of that snapshot.
+    /// The progress of the snapshot that is being installed.
     #[must_use]
     pub fn installation(&self) -> Option<Installation> {
         self.storage.installation()
     }
 
-    /// Long reads and writes that are being worked on.
+    /// The number of long reads and writes in progress.
     #[must_use]
     pub fn works(&self) -> usize {
         self.machine.works()
     }
 
-    /// What this member has done for leases as their leader.
+    /// The counts of leases that this member has renewed and expired as leader.
     #[must_use]
     pub fn leases_kept(&self) -> LeasesKept {
         self.leases.kept
@@ -200,10 +198,8 @@ impl Replica {
         self.machine.state().membership()
     }
 
-    /// Whether `--strict-reconfig-check` lets a member be added as etcd 3.4 understands it: every
-    /// voter has been connected for five seconds. Later releases, and
-    /// [`Body::Membership`], are content with a
-    /// majority.
+    /// Whether etcd 3.4's `--strict-reconfig-check` would allow adding a member: every voter has been
+    /// connected for five seconds. Later releases, and [`Body::Membership`], require only a quorum.
     #[must_use]
     pub fn passes_full_check(&self, now: Instant) -> bool {
         let view = admission::View { now, ..self.admission_view(0) };
@@ -216,7 +212,8 @@ impl Replica {
         self.machine.state()
     }
 
-    /// Whether nobody is shown the state, because it is wrong or a snapshot is being loaded.
+    /// Whether the state must not be served, because it differs from the quorum's or a snapshot is being
+    /// loaded.
     #[must_use]
     pub fn is_fenced(&self) -> bool {
         self.raft.fenced_at().is_some() || self.is_loading_snapshot()
@@ -246,16 +243,15 @@ impl Replica {
         self.machine.state().cluster_version()
     }
 
-    /// The cluster's version; in the moment between a new cluster's first election and the decision, the one
-    /// that this member would propose.
+    /// The cluster version. Until a new cluster has decided it, the version that this member would propose.
     #[must_use]
     pub fn spoken_version(&self) -> String {
         let own = || duties::cluster_version_of(&self.options.version);
         self.cluster_version().map_or_else(own, String::from)
     }
 
-    /// The highest entry that this peer ever acknowledged to this member; told in handshakes, so
-    /// that a member whose disk went back in time learns of it.
+    /// The highest entry that this peer ever acknowledged to this member. It is sent in the handshake, so
+    /// that a peer whose disk was rolled back can detect that.
     #[must_use]
     pub fn acknowledged_by(&self, peer: MemberId) -> Position {
         self.peers.acknowledged_by(peer)

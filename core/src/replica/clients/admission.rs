@@ -1,4 +1,5 @@
-//! What is refused before it costs anything: too large, too much, no space, or unsafe.
+//! Admission control: refuses requests early for size, overload, lack of space, or an unsafe membership
+//! change.
 
 use crate::identity::MemberId;
 use crate::limits;
@@ -15,10 +16,10 @@ use crate::time::{Duration, Instant};
 const HEALTHY_AFTER: Duration = Duration::from_secs(5);
 /// What etcd adds to the size of each key that is put.
 const PUT_OVERHEAD_BYTES: u64 = 256;
-/// What etcd counts for a lease.
+/// The size that etcd charges against the quota for a lease.
 const LEASE_COST_BYTES: u64 = 64;
 
-/// What the decision depends on.
+/// The inputs of an admission decision.
 pub(crate) struct View<'a> {
     pub(crate) now: Instant,
     pub(crate) options: &'a Options,
@@ -31,7 +32,7 @@ pub(crate) struct View<'a> {
     pub(crate) stopping: bool,
 }
 
-/// Whom a member reaches.
+/// Which peers this member is connected to.
 #[derive(Clone, Copy)]
 pub(crate) struct Reach<'a> {
     pub(crate) now: Instant,
@@ -39,9 +40,9 @@ pub(crate) struct Reach<'a> {
     pub(crate) peers: &'a Peers,
 }
 
-/// Why a request is not even looked at, if so.
+/// The checks that apply to every request, before authorization.
 pub(crate) fn refuse_any(view: &View<'_>, request: &Request) -> Option<Failure> {
-    // It has no answer, and only frees something.
+    // Cancelling a watch has no response, and only frees resources.
     if matches!(request, Request::V3Unwatch(_)) {
         return None;
     }
@@ -57,8 +58,8 @@ pub(crate) fn refuse_any(view: &View<'_>, request: &Request) -> Option<Failure> 
     None
 }
 
-/// Why a request is not begun, if so. That of a v3 client is looked at once it is known that he may
-/// ask it: a stranger raises no alarm.
+/// The checks for each kind of request. For v3 they run after the early authorization, so that an
+/// unauthenticated client cannot raise an alarm.
 pub(crate) fn refuse(view: &View<'_>, request: &Request) -> Option<Failure> {
     match request {
         Request::OnBehalf { request, .. } => refuse(view, request),
@@ -90,8 +91,8 @@ fn is_allowed_on_learner(request: &Request) -> bool {
     }
 }
 
-/// The largest encoded command. What clients may send is limited at the door, where v3 requests
-/// are measured as etcd measures them; our form of one may be somewhat longer.
+/// The size limit of an encoded command. The API layer limits v3 requests by their size as etcd measures it,
+/// and our encoding may be somewhat longer.
 pub(crate) fn bytes_max(options: &Options, body: &Body) -> usize {
     match body {
         Body::V3(_) => options.request_bytes_max.saturating_add(limits::REQUEST_OVERHEAD_BYTES),
@@ -99,20 +100,20 @@ pub(crate) fn bytes_max(options: &Options, body: &Body) -> usize {
     }
 }
 
-/// What a member has too little of for all that its clients, or those of its followers, want written.
+/// The resources that this member is short of. They limit both local and forwarded writes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Shortage {
-    /// The log's disk has no room for anything.
+    /// The WAL's disk has no room for any client write.
     pub(crate) log_is_full: bool,
-    /// It has no room for what takes space.
+    /// The disk has no room for writes that add data.
     pub(crate) space_is_short: bool,
     /// This member, or a voter, has reached its memory limit.
     pub(crate) short_of_memory: Option<MemberId>,
 }
 
 impl Shortage {
-    /// Why a command is not taken, if so. What only removes is taken as long as there is any room:
-    /// nothing else can free some. What members do on their own behalf is never refused.
+    /// Why a command is refused, if it is. Deletions are accepted while the WAL has any room, because nothing
+    /// else can free space. The members' own commands are never refused.
     pub(crate) fn refuse(self, body: &Body) -> Option<Failure> {
         let Self { log_is_full, space_is_short, short_of_memory } = self;
         if !(log_is_full || space_is_short || short_of_memory.is_some()) {
@@ -133,7 +134,7 @@ fn refuse_over_quota(view: &View<'_>, cost: u64) -> Option<Failure> {
     (cost > 0 && view.state.v3().bytes() + cost >= quota).then_some(Failure::NoSpace)
 }
 
-/// What a write may add: for a transaction, the dearer of its two lists.
+/// The bytes that a write may add. For a transaction, the larger of its two branches counts.
 fn put_cost(write: &v3::Write) -> u64 {
     match write {
         v3::Write::Put(put) => cost_of_put(put),
@@ -175,13 +176,13 @@ fn refuse_transfer(view: &View<'_>, target: MemberId) -> Option<Failure> {
         return Some(Failure::NotLeader);
     }
     let votes = members.get(&target).is_some_and(|member| !member.is_learner);
-    // If the leader refuses writes as well, nothing is lost.
+    // A target that refuses writes is acceptable only if the leader refuses them too.
     let is_worse = !view.raft.is_fit(target) && view.raft.is_fit(view.member);
     (!votes || is_worse).then_some(Failure::BadTransferee)
 }
 
-/// The checks that depend on who is connected to this member; whether a learner is ready its leader
-/// decides, and the others are made at apply, where every member finds the same.
+/// The checks of a membership change that depend on this member's connections. The leader checks whether a
+/// learner is ready. All other checks run at apply, where every member gets the same result.
 fn refuse_change(view: &View<'_>, change: &Change) -> Option<Failure> {
     let membership = view.state.membership();
     let refusal = match change {
@@ -193,9 +194,11 @@ fn refuse_change(view: &View<'_>, change: &Change) -> Option<Failure> {
     refusal.map(Failure::Membership)
 }
 
-/// What a leader says of a change that it is about to propose. Whether one is safe, the member has
-/// judged that was asked for it, by its own flags (etcd). One that had to wait for another is judged
-/// `again`: two that are safe may not be so one after the other.
+/// The leader's checks of a membership change that it is about to propose.
+///
+/// As in etcd, the member that received the request has already run the strict check, according to its own
+/// flags. A change that had to wait is checked `again`, because two changes that are each safe may be unsafe
+/// in sequence.
 pub(crate) fn refuse_proposal(
     raft: &Raft,
     options: &Options,
@@ -271,17 +274,18 @@ fn refuse_addition(
     learner: bool,
 ) -> Option<MembershipError> {
     let (started, size) = (started_voters(membership, None), voters(membership).count());
-    // A single member may always get a second one: that is how a cluster begins again from it.
+    // A single member may always add a second one, or a cluster could not be rebuilt from it.
     let is_single = started == 1 && size == 1;
     if !learner && !is_single && started < majority(size + 1) {
         return Some(MembershipError::NotEnoughStarted);
     }
-    // Enough for a quorum with the new one, also if that is a learner (etcd).
+    // As in etcd, the connected voters must be a quorum of the enlarged cluster, even if the new member is a
+    // learner.
     let up = voters(membership).filter(|member| reach.is_up(member.id)).count();
     (size > 1 && up < majority(size + 1)).then_some(MembershipError::Unhealthy)
 }
 
-/// Who is down already may go: no quorum counts on it.
+/// Removing a member that is already down skips the connectivity check, because no quorum depends on it.
 fn refuse_removal(
     reach: Reach<'_>,
     membership: &Membership,

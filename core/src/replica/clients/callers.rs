@@ -1,9 +1,8 @@
-//! Requests of callers who say who they are, while v2's rules count.
+//! Authentication and authorization of requests while v2 auth is enabled.
 //!
-//! A password is checked first ([`Request::Authenticate`]); what is then asked comes inside
-//! [`Request::OnBehalf`]. A read is judged by the state that answers it. A write is judged here,
-//! so that most refusals cost no entry, and again where it stands in the log: that judgement is
-//! the one that counts.
+//! The password is checked first ([`Request::Authenticate`]), and the request then arrives inside
+//! [`Request::OnBehalf`]. A read is authorized against the state that serves it. A write is checked here, so
+//! that most refusals cost no log entry, and again when it is applied. The check at apply is authoritative.
 
 use super::credentials::{Finished, Login, Unhashed, Verdict};
 use super::proposals;
@@ -17,8 +16,8 @@ use crate::store::v2;
 use crate::store::v2::auth::{Access, Change, ChangeError, Claim, ROOT, User};
 
 impl Replica {
-    /// Whether what is known here of users and roles can be relied on: it is right as far as anybody
-    /// knows, and no older than the member itself, or than what it showed before its last start.
+    /// Whether the local users and roles can be trusted: the state is not known to be corrupt, and is no
+    /// older than this member's joining or than what it served before its restart.
     #[must_use]
     pub fn has_caught_up(&self) -> bool {
         self.raft.fenced_at().is_none() && self.machine.has_applied_enough() && self.has_joined()
@@ -64,7 +63,7 @@ impl Replica {
                 }
             }
             Request::Read(read) => self.read(id, read, Principal::V2(claim), effects),
-            // v2's users have no say in anything else.
+            // v2 auth does not cover any other request.
             other => self.admit(id, other, None, effects),
         }
     }
@@ -124,7 +123,8 @@ impl Replica {
         effects: &mut Effects,
     ) {
         let known = self.user(&user);
-        // Without a root nobody's password counts.
+        // An unknown user is checked against root's hash, so that it takes as long. Without a root user it is
+        // refused at once.
         let Some(held_against) = known.or_else(|| self.user(ROOT.as_bytes())) else {
             return self.reply(id, Ok(Response::Authenticated(false)), effects);
         };
@@ -148,7 +148,7 @@ impl Replica {
         self.machine.state().v2().auth().user(name)
     }
 
-    /// A job of the credentials' is done.
+    /// Handles the result of a password job.
     pub(crate) fn on_credentials(&mut self, id: JobId, result: JobResult, effects: &mut Effects) {
         match self.credentials.finished(id, result) {
             Finished::Nothing => {}

@@ -1,8 +1,8 @@
-//! What waiting commands will copy without carrying it: a put that keeps its key's value (`ignore_value`)
-//! has a dozen bytes, and makes a version of megabytes.
+//! Accounts for the bytes that pending commands will copy. A put with `ignore_value` is a dozen bytes long,
+//! but can create a version of megabytes.
 //!
-//! The invariant: those of one member copy no more than [`COPIED_BYTES_MAX`] together, by the values that it
-//! knows of: those in its store, and those that its own waiting commands bring.
+//! Invariant: one member's pending commands copy at most [`COPIED_BYTES_MAX`] in total, judging by the values
+//! that the member knows: those in its store, and those in its own pending commands.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -14,10 +14,10 @@ use crate::replica::Failure;
 use crate::store::command::Body;
 use crate::store::v3::{Op, Put, Store, Txn, Write};
 
-/// Values up to this length are not kept track of: every copy counts for as much at least.
+/// Values up to this length are not tracked. Every copy is charged at least this much.
 const SHORT_BYTES: usize = 2 << 10;
 
-/// A long value on its way: the checksum of its key, its length, and the counter of its command.
+/// A long value in a pending command: the checksum of its key, its length, and the command's counter.
 type Coming = (u32, usize, u64);
 
 /// The sum of all shares.
@@ -27,7 +27,8 @@ pub(super) struct Copies {
     coming: BTreeSet<Coming>,
 }
 
-/// What one command copies, and brings. Both lists of a transaction count.
+/// The bytes that one command copies, and the long values that it writes. Both branches of a transaction
+/// count.
 #[derive(Debug, Default)]
 pub(super) struct Share {
     bytes: usize,
@@ -64,7 +65,7 @@ impl Copies {
         Ok(share)
     }
 
-    /// Its command waits no more.
+    /// Releases the share of a command that is no longer pending.
     pub(super) fn remove(&mut self, share: &Share) {
         self.bytes -= share.bytes;
         for coming in &share.coming {
@@ -72,7 +73,7 @@ impl Copies {
         }
     }
 
-    /// No value on its way to this key is longer.
+    /// An upper bound on the length of the pending values for this key.
     fn longest(&self, key: &[u8]) -> usize {
         let key = crc32c(key);
         let mut coming = self.coming.range((key, 0, 0)..=(key, usize::MAX, u64::MAX));

@@ -1,4 +1,4 @@
-//! Jobs of this member's clients: what a driver does with what the core must not have.
+//! Tracks the client requests that wait for a job of the driver.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -19,20 +19,20 @@ impl Jobs {
         self.waiting.len()
     }
 
-    /// An id for a job that somebody else waits for.
+    /// Allocates an ID for a job that the caller tracks itself.
     pub(crate) fn next_id(&mut self) -> JobId {
         self.begun += 1;
         JobId(self.begun)
     }
 
-    /// A job for this request.
+    /// Allocates a job ID, and records that the request waits for it.
     pub(crate) fn begin(&mut self, request: RequestId) -> JobId {
         let id = self.next_id();
         self.waiting.insert(id, request);
         id
     }
 
-    /// The job is done: who waited for it, unless that client has gone.
+    /// Removes a finished job, and returns its request unless that was cancelled.
     pub(crate) fn finish(&mut self, id: JobId) -> Option<RequestId> {
         self.waiting.remove(&id)
     }
@@ -42,7 +42,7 @@ impl Jobs {
         self.waiting.retain(|_, waiting| *waiting != request);
     }
 
-    /// Gives up all of them.
+    /// Takes all waiting requests.
     pub(crate) fn drain(&mut self) -> Vec<RequestId> {
         core::mem::take(&mut self.waiting).into_values().collect()
     }

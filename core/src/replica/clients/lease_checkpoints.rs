@@ -1,11 +1,12 @@
-//! Checkpoints of what leases have left, so that long ones end although leaders change.
+//! Checkpoints of the remaining TTLs of leases, so that long leases expire despite leader changes.
 //!
-//! Once in an interval the leader goes through all leases, and logs what those have left that are
-//! longer than that. Its successor goes on from there. One batch is on its way at a time.
+//! Once per interval, the leader scans all leases and proposes the remaining TTL of those that are longer
+//! than the interval. The next leader resumes from these values. Only one batch is in flight at a time.
 //!
-//! **Never early.** A keep-alive makes a checkpoint wrong. So it is acknowledged only while no
-//! successor can find one of its lease: the applied state has none, and none is on its way. Until
-//! then it waits for a *reset*, a checkpoint of zero. Every leader makes those, whatever its flags.
+//! **A lease never expires early.** A keep-alive invalidates the lease's checkpoint, so it is acknowledged
+//! only when no future leader can find one: the applied state has none, and none is in flight. Until then the
+//! keep-alive waits for a *reset*, which is a checkpoint of zero. Every leader proposes resets, whatever its
+//! flags.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -15,42 +16,42 @@ use crate::raft::Index;
 use crate::store::v3::{self, Lease, LeaseCheckpoint, LeaseId};
 use crate::time::{Duration, Instant};
 
-/// Leases that are looked at for one entry (etcd).
+/// The most leases that are examined for one log entry, as in etcd.
 const BATCH_LEASES_MAX: usize = 1_000;
-/// When a batch that could not be proposed is followed by the next one.
+/// The delay before the next batch, after one could not be proposed.
 const RETRY: Duration = Duration::from_millis(100);
 
 /// The checkpoints of one leader's term.
 #[derive(Debug, Default)]
 pub(crate) struct LeaseCheckpoints {
-    /// None if this member makes nothing but resets.
+    /// `None` if periodic checkpoints are disabled, so that this member proposes only resets.
     round: Option<Round>,
-    /// Keep-alives wait for these.
+    /// The leases whose keep-alives wait for a reset.
     resets: BTreeSet<LeaseId>,
     /// The entry that is not applied yet, and the leases that it names.
     proposed: Option<(Index, BTreeSet<LeaseId>)>,
-    /// Nothing is proposed before.
+    /// Nothing is proposed before this time.
     retry_at: Instant,
 }
 
-/// The way through all leases.
+/// The periodic scan of all leases.
 #[derive(Debug)]
 struct Round {
     interval: Duration,
     due: Instant,
-    /// While it is under way: the leases up to this one were looked at.
+    /// The last lease examined, while a scan is in progress.
     last: Option<LeaseId>,
 }
 
 impl LeaseCheckpoints {
-    /// Of a leader that has just applied the first entry of its term.
+    /// Creates the state for a leader that has just applied the first entry of its term.
     pub(crate) fn new(now: Instant, interval: Option<Duration>) -> Self {
         let round = interval.map(|interval| Round { interval, due: now + interval, last: None });
         Self { round, ..Self::default() }
     }
 
-    /// A lease was kept alive. Whether that may be acknowledged; if not, an entry will be applied
-    /// after which this is to be asked again.
+    /// Returns whether a keep-alive of this lease may be acknowledged. If not, schedules a reset, and the
+    /// caller must try again after the next entry is applied.
     pub(crate) fn clear(&mut self, id: LeaseId, lease: &Lease) -> bool {
         let is_on_its_way = self.proposed.as_ref().is_some_and(|(_, named)| named.contains(&id));
         let is_clear = lease.remaining == 0 && !is_on_its_way;
@@ -60,7 +61,7 @@ impl LeaseCheckpoints {
         is_clear
     }
 
-    /// What is to be proposed now, if anything. `store` is that after the entry `applied`.
+    /// The batch to propose now, which may be empty. `store` is the state at index `applied`.
     pub(crate) fn next_batch(
         &mut self,
         now: Instant,
@@ -84,19 +85,21 @@ impl LeaseCheckpoints {
         }
     }
 
-    /// The batch is in the log at this place.
+    /// Records that the batch was appended at index `at`.
     pub(crate) fn proposed(&mut self, batch: &[LeaseCheckpoint], at: Index) {
         self.proposed = Some((at, batch.iter().map(|checkpoint| checkpoint.lease).collect()));
     }
 
-    /// The batch did not reach the log. Resets are waited for; the others come with the next round.
+    /// Records that the batch was not appended. Resets are retried, because keep-alives wait for them. The
+    /// other checkpoints are left to the next scan.
     pub(crate) fn not_proposed(&mut self, batch: &[LeaseCheckpoint], now: Instant) {
         let resets = batch.iter().filter(|checkpoint| checkpoint.remaining == 0);
         self.resets.extend(resets.map(|reset| reset.lease));
         self.retry_at = now + RETRY;
     }
 
-    /// When there is something to propose. A round begins in a turn that a leader has anyway.
+    /// When the next batch is due. The start of a scan needs no timer, because a leader ticks regularly
+    /// anyway.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let is_under_way = self.round.as_ref().is_some_and(|round| round.last.is_some());
         let has_more = is_under_way || !self.resets.is_empty();

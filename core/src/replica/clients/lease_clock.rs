@@ -1,16 +1,14 @@
-//! When leases end: known to the leader alone.
+//! The expiry times of leases, which only the leader tracks.
 //!
-//! The time of a lease counts by the leader's monotonic clock, from when it was granted or kept
-//! alive. The others only know how long it is. So a new leader gives each lease its full time anew,
-//! and an election timeout beside it, from the moment when it has applied an entry of its own term:
-//! what its predecessors revoked is gone by then, and what they may still want to revoke cannot
-//! reach the log any more. Of a lease that has a checkpoint, it gives what that says instead of the
-//! full time (module `lease_checkpoints`). After a transfer, the previous leader says how much is left
-//! (module `lease_handover`).
+//! A TTL runs on the leader's monotonic clock, from the grant or the last keep-alive. Followers know only its
+//! length. A new leader therefore gives each lease its full TTL plus an election timeout, starting when it
+//! has applied an entry of its own term. By then the revocations of earlier leaders are either applied or can
+//! no longer commit. A checkpoint, if there is one, replaces the full TTL (module `lease_checkpoints`). After
+//! a leadership transfer, the previous leader sends the remaining times (module `lease_handover`).
 //!
-//! **Never early.** Nobody can keep a lease alive while the leader stands still. So time for leases
-//! stands still with it: however long nobody looked at this clock, it goes on by [`PAUSE_MAX`] at
-//! most. And a lease whose time is up is never kept alive, since its revocation may be in the log.
+//! **A lease never expires early.** Clients cannot renew while the leader is paused, so the lease clock
+//! pauses too: it advances by at most [`PAUSE_MAX`] between two readings. An expired lease is never renewed,
+//! because its revocation may already be in the log.
 
 use alloc::collections::BTreeMap;
 
@@ -21,51 +19,53 @@ use crate::raft::{Index, Term};
 use crate::store::v3::{self, Lease, LeaseId, LeaseList};
 use crate::time::{Duration, Instant};
 
-/// A leader looks at its clocks far more often.
+/// The most that the lease clock advances between two readings. A running leader reads it far more often.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// When a revocation that could not be proposed is tried again.
 const RETRY: Duration = Duration::from_millis(100);
-/// When one that was proposed is, because an alarm has kept it from taking effect (etcd).
+/// The delay before a proposed revocation is repeated, since an alarm can keep it from taking effect (as in
+/// etcd).
 const RETRY_IN_VAIN: Duration = Duration::from_secs(7);
 
-/// For so long a new leader accepts its predecessor's times.
+/// How long a new leader accepts remaining times from its predecessor.
 const INHERITS_FOR: Duration = Duration::from_secs(10);
 
-/// The leases of a leader, from the moment when it may keep them.
+/// The expiry times of all leases during one leader's term.
 ///
 /// # Invariants
-/// - Each lease in `ends` is either in `due`, at the same time, or in `revoking`.
-/// - Once `is_complete`, these are all leases that there are.
-/// - `list_bytes` is the sum of their lengths in a list.
+/// - Each lease in `ends` is either in `due`, with the same time, or in `revoking`.
+/// - Once `is_complete` is set, `ends` has every lease of the store.
+/// - `list_bytes` is the encoded size of these leases in a lease list response.
 #[derive(Debug)]
 pub(crate) struct LeaseClock {
     term: Term,
-    /// How long this member has kept leases, as a point in time: zero is when it began.
+    /// The current lease time. It starts at zero when the clock is created.
     time: Instant,
-    /// The driver's clock then.
+    /// The driver's clock when `time` was last advanced.
     seen: Instant,
-    /// What every lease has at first beside its own time.
+    /// The extra time that every lease from an earlier term gets on top of its TTL.
     grace: Duration,
     ends: PagedMap<LeaseId, Instant>,
     due: PagedMap<(Instant, LeaseId), ()>,
-    /// Their time is up, and their revocation is in the log; when it is proposed again.
+    /// Expired leases whose revocation is in the log, each with the time at which to propose it again.
     revoking: BTreeMap<LeaseId, Instant>,
     list_bytes: usize,
-    /// Of the leases that were there at the beginning, those up to this one were looked at.
+    /// The last lease that the initial scan of the store has loaded.
     last: Option<LeaseId>,
     is_complete: bool,
-    /// No revocation is proposed before.
+    /// No revocation is proposed before this time.
     retry_at: Instant,
     /// The last result of [`Self::next_expired`], if it had been returned before.
     repeated: Option<LeaseId>,
-    /// It knows of all grants and revocations up to this entry.
+    /// The clock reflects all grants and revocations up to this index.
     pub(super) applied: Index,
-    /// While the previous leader's times may arrive: the leases for which they are outdated.
+    /// The leases granted or renewed in this term, for which the previous leader's times are stale. `None` if
+    /// such times are not accepted, or no longer.
     renewed: Option<PagedMap<LeaseId, ()>>,
 }
 
 impl LeaseClock {
-    /// Of a leader that has just applied the first entry of its term.
+    /// Creates the clock of a leader that has just applied the first entry of its term.
     pub(crate) fn new(now: Instant, term: Term, grace: Duration) -> Self {
         Self {
             term,
@@ -85,7 +85,7 @@ impl LeaseClock {
         }
     }
 
-    /// Whether it accepts times from the previous leader.
+    /// Sets whether the clock accepts remaining times from the previous leader.
     pub(super) fn inheriting(self, inherits: bool) -> Self {
         Self { renewed: inherits.then(PagedMap::default), ..self }
     }
@@ -103,7 +103,7 @@ impl LeaseClock {
         self.ends.behind(last).map(|(id, end)| (id, end.since(self.time)))
     }
 
-    /// Sets an end that a client may be promised.
+    /// Sets an expiry time that may be reported to a client, so `inherit` must not shorten it.
     fn promise(&mut self, id: LeaseId, end: Instant) {
         if let Some(renewed) = &mut self.renewed {
             renewed.insert(id, ());
@@ -111,12 +111,12 @@ impl LeaseClock {
         self.set(id, end);
     }
 
-    /// In which term it counts.
+    /// The term for which this clock is valid.
     pub(crate) fn term(&self) -> Term {
         self.term
     }
 
-    /// Time has passed.
+    /// Advances the clock to `now`.
     pub(crate) fn pass(&mut self, now: Instant) {
         (self.time, self.seen) = (self.time_at(now), now);
         self.renewed.take_if(|_| self.time >= Instant(0) + INHERITS_FOR);
@@ -126,7 +126,7 @@ impl LeaseClock {
         self.time + now.since(self.seen).min(PAUSE_MAX)
     }
 
-    /// Restarts the time of a lease, unless it was up when the renewal arrived.
+    /// Restarts a lease's TTL, unless the lease had expired when the renewal arrived.
     pub(crate) fn extend(&mut self, id: LeaseId, lease: &Lease, arrived: Instant) {
         let time = self.time_at(arrived);
         if self.end(id, lease) > time {
@@ -134,7 +134,7 @@ impl LeaseClock {
         }
     }
 
-    /// Looks at some more of the leases that were there at the beginning.
+    /// Continues the initial scan of the store by up to `limit` leases.
     pub(crate) fn begin(&mut self, store: &v3::Store, limit: usize) {
         if self.is_complete {
             return;
@@ -172,7 +172,7 @@ impl LeaseClock {
         self.promise(id, self.time + Duration::from_secs(ttl));
     }
 
-    /// Gives a lease at least these seconds, unless its time is up.
+    /// Extends a lease to at least `seconds` from now, unless it has expired.
     pub(crate) fn prolong(&mut self, id: LeaseId, seconds: u64) {
         let wanted = self.time + Duration::from_secs(seconds);
         if self.ends.get(id).is_some_and(|end| self.time < *end && *end < wanted) {
@@ -185,7 +185,7 @@ impl LeaseClock {
         self.repeated == Some(id)
     }
 
-    /// A lease is no more.
+    /// Stops tracking a revoked lease.
     pub(crate) fn forget(&mut self, id: LeaseId) {
         if let Some(end) = self.ends.remove(id) {
             self.unqueue(id, end);
@@ -193,7 +193,7 @@ impl LeaseClock {
         }
     }
 
-    /// A lease is kept alive. False if its time is up.
+    /// Renews a lease. Returns false if it has expired.
     pub(crate) fn renew(&mut self, id: LeaseId, lease: &Lease) -> bool {
         let is_alive = self.end(id, lease) > self.time || Bug::LateRenewal.is_planted();
         if is_alive {
@@ -206,7 +206,7 @@ impl LeaseClock {
         self.ends.get(id).copied().unwrap_or_else(|| self.first_end(lease))
     }
 
-    /// The whole seconds that a lease has left; fewer than none if its time was up before.
+    /// The whole seconds that a lease has left. Negative if it is overdue.
     pub(crate) fn remaining(&self, id: LeaseId, lease: &Lease) -> i64 {
         let end = self.end(id, lease);
         let seconds = |time: Duration| i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
@@ -223,7 +223,7 @@ impl LeaseClock {
         left.as_secs() + u64::from(left.subsec_nanos() > 0)
     }
 
-    /// The next lease to revoke, if its time is up.
+    /// The next expired lease whose revocation should be proposed.
     pub(crate) fn next_expired(&mut self) -> Option<LeaseId> {
         if self.time < self.retry_at {
             return None;
@@ -243,7 +243,7 @@ impl LeaseClock {
         Some(id)
     }
 
-    /// Its revocation did not reach the log.
+    /// Schedules a retry for a lease whose revocation could not be proposed.
     pub(crate) fn not_revoked(&mut self, id: LeaseId) {
         assert!(self.revoking.remove(&id).is_some(), "it was to be revoked");
         let end = *self.ends.get(id).expect("what is being revoked has an end");
@@ -262,7 +262,7 @@ impl LeaseClock {
         Some(self.seen + next.max(self.retry_at).since(self.time))
     }
 
-    /// All leases by the time when they end; none before they are known.
+    /// All leases in order of expiry. `None` until the initial scan is complete.
     pub(crate) fn list(&self) -> Option<LeaseList> {
         let ended = || self.revoking.keys().copied().collect();
         self.is_complete.then(|| LeaseList::by_end(ended(), self.due.clone(), self.list_bytes))

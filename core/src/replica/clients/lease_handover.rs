@@ -1,10 +1,11 @@
-//! A leader that hands over sends its successor the time that each lease has left.
+//! After a leadership transfer, the old leader sends its successor the remaining TTL of each lease.
 //!
-//! **Never early.** The times are taken after the old leader has stepped down, so it confirms no renewal
-//! that they lack. They count only in the very next term, so no other leader has confirmed one either.
-//! The successor counts them from their arrival, and only for leases that it has not renewed itself.
+//! **A lease never expires early.** The times are read after the old leader has stepped down, so they include
+//! every renewal that it confirmed. They are valid only in the very next term, so no other leader has
+//! confirmed a renewal in between. The successor counts them from their arrival, and only for leases that it
+//! has not renewed itself.
 //!
-//! The transfer does not wait for them. A lease whose time does not arrive has its full TTL, as after
+//! The transfer does not wait for the times. A lease whose time does not arrive gets its full TTL, as after
 //! any election.
 
 use alloc::collections::VecDeque;
@@ -19,7 +20,7 @@ use crate::replica::{Effect, Effects, Message};
 use crate::store::v3::{self, LeaseId};
 use crate::time::{Duration, Instant};
 
-/// The leases of one message, and of one event-loop iteration on either side.
+/// The most leases in one message, and in one event-loop iteration on either side.
 const BATCH_LEASES: usize = 2_048;
 /// The messages that may wait at the successor.
 const BATCHES_MAX: usize = 1_024;
@@ -30,7 +31,7 @@ const BATCHES_MAX: usize = 1_024;
 pub struct LeaseTimes {
     /// The term that has ended.
     pub term: Term,
-    /// A lease that was granted after this entry only has the same ID.
+    /// The sender's applied index. A lease granted after it is a different lease, even if the ID is the same.
     applied: Index,
     /// Each lease, and its time.
     pub leases: Vec<(LeaseId, Duration)>,
@@ -41,7 +42,7 @@ pub struct LeaseTimes {
 struct Transfer {
     to: MemberId,
     term: Term,
-    /// A later election is not its result.
+    /// An election after this time is not considered a result of the transfer.
     until: Instant,
 }
 
@@ -54,7 +55,7 @@ struct Sending {
 struct Receiving {
     from: MemberId,
     term: Term,
-    /// No lease gets less, because its holder could not renew it during the transfer.
+    /// The minimum time that each lease gets, because its holder could not renew it during the transfer.
     least: Duration,
     batches: VecDeque<LeaseTimes>,
 }
@@ -73,7 +74,8 @@ impl LeaseHandover {
         self.transfer = Some(Transfer { to, term, until });
     }
 
-    /// This member has stopped keeping leases, and is in `term` now.
+    /// Takes the clock of a member that has stopped tracking leases and is now in `term`. Starts sending its
+    /// times if a transfer was the cause.
     pub(super) fn on_clock_stopped(&mut self, now: Instant, term: Term, clock: LeaseClock) {
         let is_done =
             |it: &Transfer| it.term == clock.term() && it.term.next() == term && now < it.until;
@@ -98,12 +100,12 @@ impl LeaseHandover {
         self.sending.take_if(|_| is_complete);
     }
 
-    /// The leader of `term` is about to hand over to this member.
+    /// Prepares to receive times from the leader of `term`, which is about to transfer leadership here.
     pub(crate) fn expect(&mut self, from: MemberId, term: Term, least: Duration) {
         self.receiving = Some(Receiving { from, term, least, batches: VecDeque::new() });
     }
 
-    /// Forgets a transfer whose times cannot count in `term` or later. Returns whether they count in it.
+    /// Forgets a transfer that is too old for `term`. Returns whether lease times are expected in `term`.
     pub(super) fn is_expected_in(&mut self, term: Term) -> bool {
         self.receiving.take_if(|it| it.term.next() < term);
         self.receiving.as_ref().is_some_and(|it| it.term.next() == term)

@@ -1,12 +1,12 @@
-//! v3's leases as clients see them: granted and revoked through the log, kept alive by the leader.
+//! v3 lease requests. Grants and revocations go through the log, and the leader handles keep-alives.
 //!
-//! How long a lease has left, and whether it can be kept alive, only the leader can say, and only
-//! one that is still followed: a deposed one might promise time that its successor does not give.
-//! So such a question joins the turn's read-index round. A follower passes it on, again if the
-//! leader changes: to keep a lease alive twice does no harm.
+//! Only a leader that still has a quorum may renew a lease or report its remaining TTL: a deposed leader
+//! could promise time that its successor does not honor. Such requests therefore join the turn's read-index
+//! round. A follower forwards them, and resends them if the leader changes, because a duplicate renewal is
+//! harmless.
 //!
-//! **Slow apply never ends a lease that is renewed in time.** A renewal counts when it reaches the
-//! leader, and keeps its lease alive until it is answered. The answer waits for the round, but for
+//! **Slow apply never expires a lease that is renewed in time.** A renewal takes effect when it reaches the
+//! leader, and keeps its lease alive until it is answered. The response waits for the round. It waits for
 //! apply only if a committed entry grants or revokes that lease, or its checkpoint has to be reset.
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -28,12 +28,12 @@ use crate::store::command::Body;
 use crate::store::v3::{self, LeaseId, LeaseList};
 use crate::time::Instant;
 
-/// What a member knows of leases beside the replicated state.
+/// A member's local, unreplicated lease state.
 pub(crate) struct Leases {
     names: Names,
-    /// While this member leads and knows all that was revoked before.
+    /// Present while this member leads and has applied all earlier terms.
     clock: Option<LeaseClock>,
-    /// They count as long as the clock does.
+    /// Valid only while `clock` is present.
     checkpoints: LeaseCheckpoints,
     questions: Questions,
     revocations: Revocations,
@@ -41,12 +41,12 @@ pub(crate) struct Leases {
     pub(crate) handover: LeaseHandover,
 }
 
-/// What a member has done for leases while it led.
+/// Counts of the lease operations that a member has performed as leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LeasesKept {
-    /// How often one was kept alive.
+    /// The number of renewals.
     pub renewed: u64,
-    /// How many ended because their time was up.
+    /// The number of revocations proposed for expired leases.
     pub expired: u64,
 }
 
@@ -73,7 +73,7 @@ impl Leases {
         self.clock.iter_mut().for_each(|clock| clock.prolong(id, seconds));
     }
 
-    /// Whether this member knows times that it has not passed on to a successor.
+    /// Whether this member tracks expiry times, or is still sending them to its successor.
     pub(crate) fn are_kept_here(&self) -> bool {
         self.clock.is_some() || self.handover.is_sending()
     }
@@ -88,32 +88,32 @@ impl Leases {
         Instant::earliest(&[clock, checkpoints, self.questions.deadline()])
     }
 
-    /// Questions that wait for the leader.
+    /// The number of requests that wait for the leader.
     pub(crate) fn waiting(&self) -> usize {
         self.questions.waiting.len()
     }
 
-    /// Takes the questions whose time is up.
+    /// Takes the requests whose deadline has passed.
     pub(crate) fn expire(&mut self, now: Instant) -> Vec<Pending> {
         let waiting = &mut self.questions.waiting;
         waiting.extract_if(.., |_, read| read.deadline <= now).map(|(_, read)| read).collect()
     }
 
-    /// Takes all questions, for a member that goes.
+    /// Takes all waiting requests, at shutdown.
     pub(crate) fn drain(&mut self) -> impl Iterator<Item = Pending> + use<> {
         core::mem::take(&mut self.questions.waiting).into_values()
     }
 
-    /// Somebody else leads, or what was sent to the leader may be lost.
+    /// Marks all waiting requests for resending, because the leader has changed or messages may be lost.
     pub(crate) fn ask_again(&mut self) {
         self.questions.unsent = self.questions.waiting.keys().copied().collect();
     }
 }
 
-/// Names for the leases of clients that leave the choice to this member: unique, and not to be
-/// guessed by who is not told, since a lease belongs to whoever knows its name.
+/// Generates lease IDs for clients that do not choose one. The IDs must be unique and unpredictable, because
+/// any client that knows an ID can use the lease.
 struct Names {
-    /// Known to nobody else.
+    /// Secret, which makes the IDs unpredictable.
     seed: u64,
     member: MemberId,
     start: Incarnation,
@@ -138,10 +138,10 @@ impl Names {
     }
 }
 
-/// What this member's clients want to know of the leader, by numbers that are never used again.
+/// The lease requests that this member forwards to the leader, keyed by numbers that are never reused.
 ///
 /// # Invariants
-/// - Whatever is `unsent` was not asked of the present leader.
+/// - The requests in `unsent` still have to be sent to the current leader.
 struct Questions {
     waiting: BTreeMap<u64, Pending>,
     unsent: BTreeSet<u64>,
@@ -165,8 +165,8 @@ impl Questions {
     }
 }
 
-/// The shortest time that a lease is given, in seconds (etcd): one and a half election timeouts,
-/// counted in whole heartbeats, and rounded up.
+/// The minimum lease TTL in seconds, as in etcd: one and a half election timeouts, counted in whole
+/// heartbeats, and rounded up.
 fn ttl_min(options: &Options) -> u64 {
     let (election, heartbeat) = (options.raft.election_timeout, options.raft.heartbeat_interval);
     let ticks = election.as_nanos() / heartbeat.as_nanos().max(1);
@@ -175,19 +175,19 @@ fn ttl_min(options: &Options) -> u64 {
 }
 
 impl Replica {
-    /// What is proposed for a client who wants a lease.
+    /// Builds the command for a lease grant, choosing an ID if needed and enforcing the minimum TTL.
     pub(crate) fn lease_grant(&mut self, lease: Option<LeaseId>, ttl: u64) -> Body {
         let lease = lease.unwrap_or_else(|| self.leases.names.next());
         Body::LeaseGrant { lease, ttl: ttl.max(ttl_min(&self.options)) }
     }
 
-    /// All leases: a leader knows in which order they end, the others tell them by their names.
+    /// All leases: in order of expiry on the leader, and in order of ID on other members.
     pub(crate) fn list_leases(&self) -> LeaseList {
         let by_end = self.leases.clock.as_ref().and_then(LeaseClock::list);
         by_end.unwrap_or_else(|| self.state().v3().list_leases())
     }
 
-    /// Asks whoever leads for the time of a lease.
+    /// Routes a keep-alive or time-to-live request to the leader, which may be this member.
     pub(crate) fn ask_lease(&mut self, read: Pending) {
         if self.raft.role() == RoleName::Leader {
             self.leases.extend(&read, self.machine.state().v3());
@@ -197,8 +197,8 @@ impl Replica {
         }
     }
 
-    /// A client of that member wants to know it. Whoever does not lead says nothing: the member
-    /// asks again when it hears of another leader.
+    /// Handles a forwarded lease request. A member that does not lead drops it, and the sender retries when
+    /// it learns of the new leader.
     pub(crate) fn on_lease_question(&mut self, from: MemberId, number: u64, question: Purpose) {
         let is_member = self.membership().members.contains_key(&from);
         if is_member && self.reads.len() < limits::REQUESTS_PENDING_MAX {
@@ -220,7 +220,7 @@ impl Replica {
         }
     }
 
-    /// Passes questions on to the leader, once there is one.
+    /// Forwards the unsent lease requests, once a leader is known and connected.
     pub(crate) fn send_lease_questions(&mut self, effects: &mut Effects) {
         let questions = &mut self.leases.questions;
         let Some(leader) = self.raft.leader().filter(|_| !questions.unsent.is_empty()) else {
@@ -230,7 +230,7 @@ impl Replica {
             return;
         }
         for number in core::mem::take(&mut questions.unsent) {
-            // One whose time is up does not wait any more.
+            // The request may have timed out.
             let Some(read) = questions.waiting.remove(&number) else { continue };
             if leader == self.member {
                 self.reads.gather(read);
@@ -244,9 +244,11 @@ impl Replica {
         }
     }
 
-    /// Answers a question whose round has confirmed that this member led, if it still does. A lease
-    /// whose time is up is told to be gone when it is, and one with a checkpoint to be kept alive
-    /// when that is taken back.
+    /// Answers a lease request whose read-index round has completed, or routes it again if this member no
+    /// longer leads.
+    ///
+    /// The renewal of an expired lease waits until the revocation is applied. The renewal of a lease with a
+    /// checkpoint waits until that is reset.
     pub(crate) fn answer_lease(
         &mut self,
         read: Pending,
@@ -289,8 +291,8 @@ impl Replica {
         }
     }
 
-    /// Follows what was applied, and revokes the leases whose time is up. What is proposed for that
-    /// is neither forwarded nor kept: it counts in this term or not at all.
+    /// Updates the lease clock from the applied entries, and revokes expired leases. These revocations are
+    /// never forwarded or parked, because they are valid only in this term.
     pub(crate) fn keep_leases(&mut self, effects: &mut Effects) {
         let changed = self.machine.take_changed_leases();
         let (now, term) = (self.now.monotonic, self.raft.term());
@@ -363,7 +365,8 @@ impl Replica {
         self.leases.clock = Some(clock);
     }
 
-    /// Proposes the next batch of checkpoints, if one is due. Where space is short, only resets.
+    /// Proposes the next batch of checkpoints, if one is due. When disk space is short, only resets are
+    /// proposed.
     fn checkpoint_leases(&mut self, clock: &LeaseClock, effects: &mut Effects) {
         let (now, applied) = (self.now.monotonic, self.machine.applied().index);
         let store = self.machine.state().v3();
@@ -381,7 +384,7 @@ impl Replica {
         }
     }
 
-    /// Whether this member logs what leases have left, when it leads.
+    /// Whether this member checkpoints the remaining TTLs of leases when it leads.
     #[must_use]
     pub fn checkpoints_leases(&self) -> bool {
         self.options.lease_checkpoint_interval.is_some()
@@ -396,7 +399,8 @@ impl Replica {
         }
     }
 
-    /// Answers whoever asked. A member that hears nothing in time tells its client so by itself.
+    /// Responds to a local client or to a forwarding member. Failures are not sent to a member, which times
+    /// the request out itself.
     pub(crate) fn answer_to(
         &self,
         asked_by: AskedBy,

@@ -1,9 +1,10 @@
-//! What clients ask of a member, from the question to the answer.
+//! The handling of client requests, from arrival to response.
 //!
-//! `service` sorts it: a command is admitted (`admission`) and proposed (`proposals`, `writes`, `copies`), a
-//! linearizable read waits for its round (`reads`), a watch for changes (`watches`), a question about
-//! a lease for the leader (`leases`), and a password for a thread of its own (`credentials`). Who asks
-//! is found out before, where users count: `callers` for v2, `v3_callers` and `sessions` for v3.
+//! `service` dispatches them. A command is admitted (`admission`) and proposed (`proposals`, `writes`,
+//! `copies`). A linearizable read waits for its read-index round (`reads`), a watch for changes (`watches`),
+//! a lease request for the leader (`leases`), and a password for a hashing thread (`credentials`). If
+//! authentication is enabled, the client is identified first: by `callers` for v2, and by `v3_callers` and
+//! `sessions` for v3.
 
 pub(super) mod admission;
 pub(super) mod callers;

@@ -20,12 +20,12 @@ pub(super) struct Charge {
 
 #[derive(Default)]
 struct Queue {
-    /// By the counters of the commands.
+    /// Keyed by command counter.
     parked: BTreeMap<u64, (EntryKind, Bytes)>,
     in_flight_bytes: usize,
 }
 
-/// See the module.
+/// The parked commands, and the windows of those in flight.
 pub(crate) struct Outbox {
     /// For small and for large commands.
     queues: [Queue; 2],
@@ -85,7 +85,8 @@ impl Outbox {
         }
     }
 
-    /// The commands in flight may never be applied here, so they must not hold up the others.
+    /// Resets the windows. The commands in flight may never be applied here, so they must not block the
+    /// others.
     pub(crate) fn reopen(&mut self) {
         self.epoch += 1;
         self.queues.iter_mut().for_each(|it| it.in_flight_bytes = 0);

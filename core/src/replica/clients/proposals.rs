@@ -1,5 +1,5 @@
-//! Commands on their way into the log: proposed by a leader, forwarded by a follower, parked while
-//! nobody leads or too many are in flight.
+//! Gets commands into the log: a leader appends them, and a follower forwards them. They are parked while
+//! there is no leader or too many are in flight.
 
 use alloc::collections::{BTreeSet, VecDeque};
 
@@ -19,7 +19,7 @@ use crate::store::membership::{Membership, MembershipError};
 use crate::store::v3;
 use crate::time::{Duration, Instant, Now, WallTime};
 
-/// What a request may take beside two election timeouts (etcd).
+/// The request timeout is this plus two election timeouts, as in etcd.
 const REQUEST_TIME: Duration = Duration::from_secs(5);
 
 /// How long a request may take (etcd).
@@ -27,15 +27,15 @@ pub(crate) fn timeout(options: &Options) -> Duration {
     REQUEST_TIME + options.raft.election_timeout * 2
 }
 
-/// When a request that begins now has taken too long.
+/// The deadline of a request that begins now.
 pub(crate) fn deadline(now: Now, options: &Options) -> Instant {
     now.monotonic + timeout(options)
 }
 
-/// What proposing needs beside the table of waiting clients.
+/// The parts of the replica that `Proposals` borrows to propose a command.
 pub(crate) struct Way<'a> {
     pub(crate) now: Now,
-    /// The cluster's time, for stamps.
+    /// The cluster time, for the timestamps of commands.
     pub(crate) time: WallTime,
     pub(crate) member: MemberId,
     pub(crate) options: &'a Options,
@@ -48,7 +48,7 @@ pub(crate) struct Way<'a> {
     pub(crate) shortage: Shortage,
     /// An import is about to begin, so no client's write may reach the log.
     pub(crate) awaits_import: bool,
-    /// What is proposed has waited since it was admitted.
+    /// The command was parked after its admission, so those checks may be stale.
     pub(crate) has_waited: bool,
     /// The leader understands [`Message::ForwardInTerm`].
     pub(crate) names_term: bool,
@@ -56,8 +56,8 @@ pub(crate) struct Way<'a> {
 }
 
 impl Way<'_> {
-    /// What only the leader can say of a change: once it knows all members, for a follower may have
-    /// applied what added one before its leader has.
+    /// Runs the leader's checks of a membership change. They are deferred while another change is pending,
+    /// because a follower may have applied the addition of a member before the leader has.
     fn refuse_change(&self, payload: &Bytes) -> Option<MembershipError> {
         if self.raft.role() != RoleName::Leader || self.raft.is_changing() {
             return None;
@@ -71,10 +71,10 @@ impl Way<'_> {
     }
 }
 
-/// A client that must be told at once.
+/// A request that has failed at once, and that the caller must reply to.
 pub(crate) type Told = Option<(RequestId, Failure)>;
 
-/// Followers' changes of the membership that wait until the one before them is applied here.
+/// The most forwarded membership changes that may wait for the previous change to be applied here.
 const CHANGES_MAX: usize = 64;
 
 /// A follower's command.
@@ -83,7 +83,7 @@ pub(crate) struct Forwarded {
     /// The only term in which it may be appended.
     pub(crate) term: Option<Term>,
     pub(crate) payload: Bytes,
-    /// Nobody waits for it any longer.
+    /// The deadline, after which the client no longer waits.
     pub(crate) until: Instant,
 }
 
@@ -93,7 +93,7 @@ pub(crate) struct Proposals {
     /// Writes that wait until this member can identify their client, and are still wanted.
     pub(super) unidentified: BTreeSet<RequestId>,
     changes: VecDeque<Forwarded>,
-    /// Who could not take what was passed on to him; until then he is not asked again.
+    /// A leader that could not accept a forwarded command, and the time before which it gets no retry.
     unable: Option<(MemberId, Instant)>,
 }
 
@@ -115,7 +115,7 @@ impl Proposals {
         has_waiting && leader.is_some() && !self.unable.is_some_and(is_unable)
     }
 
-    /// Proposes a command, or passes it on. Without a request the member asks on its own behalf.
+    /// Proposes or forwards a command. `request` is `None` for the member's own commands.
     pub(crate) fn begin(
         &mut self,
         request: Option<RequestId>,
@@ -151,7 +151,7 @@ impl Proposals {
         self.propose(identity.counter, kind, payload, way)
     }
 
-    /// Proposes a command that counts in this term or not at all. Whether it is in the log.
+    /// Appends a command in this term, without forwarding or parking it. Returns whether it was appended.
     pub(crate) fn propose_now(&mut self, body: Body, way: &mut Way<'_>) -> bool {
         let identity = self.writes.open(None, way.now.monotonic, deadline(way.now, way.options));
         let kind = command::entry_kind(&body);
@@ -221,8 +221,8 @@ impl Proposals {
         }
     }
 
-    /// A command that was passed on was refused. One whose leader has lost his office, or is handing
-    /// it over, is meant for the next: its client need not know.
+    /// Handles the refusal of a forwarded command. If the leader has stepped down or is transferring
+    /// leadership, the command is parked for the next leader, and the client sees no error.
     pub(crate) fn on_refusal(
         &mut self,
         from: MemberId,
@@ -236,12 +236,12 @@ impl Proposals {
         self.refuse(counter, failure)
     }
 
-    /// A command of this start was refused before it reached the log.
+    /// Fails a command of this incarnation that was refused before it reached the log.
     pub(crate) fn refuse(&mut self, counter: u64, failure: Failure) -> Told {
         self.writes.refuse(counter).flatten().map(|request| (request, failure))
     }
 
-    /// Proposes as many parked commands as there is room for, with a stamp of now. A leader is known.
+    /// Proposes as many parked commands as there is room for, with fresh timestamps. A leader must be known.
     pub(crate) fn retry(&mut self, way: &mut Way<'_>) -> alloc::vec::Vec<(RequestId, Failure)> {
         way.has_waited = true;
         let (mut told, mut next) = (alloc::vec::Vec::new(), 0);
@@ -262,8 +262,8 @@ impl Proposals {
         told
     }
 
-    /// A follower's command. A follower may have applied a change of the membership before its leader,
-    /// and its client then asks for the next one: that waits here.
+    /// Handles a forwarded command. A follower may apply a membership change before the leader does and
+    /// forward the next one, which then waits here.
     pub(crate) fn on_forward(&mut self, forwarded: Forwarded, way: &mut Way<'_>) {
         let can_wait = self.changes.len() < CHANGES_MAX;
         if has_to_wait(&forwarded, can_wait, way) {
@@ -272,9 +272,10 @@ impl Proposals {
     }
 }
 
-/// Proposes a follower's command, unless it has to wait. It is understood here before it can reach the
-/// log: an entry that no member understands would stop them all. It finds the room that this member's
-/// own clients find. Whoever is no member (yet) writes nothing.
+/// Proposes or refuses a forwarded command. Returns true if it has to wait instead.
+///
+/// The command is decoded first, because an undecodable entry would stop every member. It is subject to the
+/// same disk and memory limits as local writes. A sender that is not a member, or not yet, is refused.
 fn has_to_wait(forwarded: &Forwarded, can_wait: bool, way: &mut Way<'_>) -> bool {
     let Forwarded { from, term, ref payload, .. } = *forwarded;
     let Ok(Command { identity, body, .. }) = Command::decode(payload.clone()) else { return false };
@@ -319,7 +320,7 @@ fn has_to_wait(forwarded: &Forwarded, can_wait: bool, way: &mut Way<'_>) -> bool
     false
 }
 
-/// What a member whose command was forwarded is told.
+/// The failure to report to the member that forwarded a command.
 fn failure_of(refused: Refused) -> Failure {
     match refused {
         Refused::Overloaded => Failure::TooManyRequests,

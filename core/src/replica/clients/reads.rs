@@ -1,9 +1,9 @@
-//! Linearizable reads: gathered for a turn, confirmed by one round, answered when applied far
-//! enough (thesis, 6.4).
+//! Linearizable reads. The reads of a turn share one read-index round, and are served once its index is
+//! applied (Raft thesis, section 6.4).
 //!
-//! Every attempt has a context of its own, so that an answer to an earlier one can never confirm a
-//! later read. A round that fails because the leadership changed is tried again until the time of
-//! the oldest read in it is up: a read has no effect that could happen twice.
+//! Every attempt has its own context, so that a response to an earlier round can never confirm a later read.
+//! If a round fails because the leader changed, its reads are retried until their deadlines. That is safe
+//! because reads are idempotent.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
@@ -23,13 +23,13 @@ use crate::time::Instant;
 pub(crate) enum AskedBy {
     /// One of this member's clients.
     Client(RequestId),
-    /// A client of another member, which has given its question a number.
+    /// Another member, with the number that it gave to the forwarded request.
     Member(MemberId, u64),
 }
 
 /// On whose behalf a read is answered.
 pub(crate) enum Principal {
-    /// Nobody had to say who he is.
+    /// The request needed no credentials when it arrived.
     Unasked,
     V2(Claim),
     V3(Caller),
@@ -43,7 +43,7 @@ impl Principal {
         }
     }
 
-    /// Who did not have to say who he is when he asked, and has to now, is nobody.
+    /// The v3 caller. A request that arrived before v3 auth was enabled counts as unauthenticated.
     pub(crate) fn caller(&self) -> &Caller {
         match self {
             Self::V3(caller) => caller,
@@ -60,8 +60,8 @@ pub(crate) enum Purpose {
         lease: LeaseId,
         renews: bool,
     },
-    /// It is found out who asks this. `is_late` if a round has made this member as new as the request
-    /// by then.
+    /// Identifies the client of a request. `is_late` means that a read-index round will have completed by
+    /// then, so the local auth state is current.
     Identify {
         credential: Credential,
         request: Box<Request>,
@@ -73,7 +73,7 @@ pub(crate) enum Purpose {
     Backup,
 }
 
-/// A read on its way.
+/// A pending read.
 pub(crate) struct Pending {
     pub(crate) asked_by: AskedBy,
     pub(crate) purpose: Purpose,
@@ -106,7 +106,7 @@ pub(crate) struct Reads {
 }
 
 impl Reads {
-    /// `incarnation`, what fits of it, keeps contexts apart from those of the last restarts.
+    /// The low bits of `incarnation` go into each context, to keep it distinct from those of recent restarts.
     pub(crate) fn new(incarnation: crate::identity::Incarnation) -> Self {
         Self {
             gathered: Vec::new(),
@@ -118,7 +118,7 @@ impl Reads {
         }
     }
 
-    /// How many are on their way.
+    /// The number of pending reads.
     pub(crate) fn len(&self) -> usize {
         self.count
     }
@@ -160,7 +160,7 @@ impl Reads {
         }
     }
 
-    /// A confirmed read waits for what comes up to this entry.
+    /// Makes a confirmed read wait until `index` is applied.
     pub(crate) fn wait_for(&mut self, index: Index, read: Pending) {
         let list = self.confirmed.entry(index).or_default();
         let place = list.partition_point(|other| other.deadline <= read.deadline);
@@ -202,7 +202,7 @@ impl Reads {
         self.rounds.values().chain(self.confirmed.values()).flatten().chain(&self.gathered)
     }
 
-    /// Takes released ones back that there was no time for: they come first next time.
+    /// Requeues released reads that exceeded the turn's budget. They are served first in the next turn.
     pub(crate) fn put_back(&mut self, reads: impl Iterator<Item = Pending>) {
         let mut left: Vec<Pending> = reads.collect();
         if !left.is_empty() {
@@ -212,7 +212,7 @@ impl Reads {
         }
     }
 
-    /// Whether some were taken back.
+    /// Whether `put_back` has left reads for the next turn.
     pub(crate) fn has_left_over(&self) -> bool {
         self.confirmed.contains_key(&Index(0))
     }
@@ -230,7 +230,7 @@ impl Reads {
         expired
     }
 
-    /// Takes all of them, for a member that goes.
+    /// Takes all pending reads, at shutdown.
     pub(crate) fn drain(&mut self) -> Vec<Pending> {
         self.count = 0;
         let rounds = core::mem::take(&mut self.rounds).into_values();
@@ -238,7 +238,7 @@ impl Reads {
         rounds.chain(confirmed).flatten().chain(self.gathered.drain(..)).collect()
     }
 
-    /// When the first read's time is up.
+    /// The earliest deadline of any read.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         if self.count == 0 {
             return None;
@@ -249,8 +249,8 @@ impl Reads {
     }
 }
 
-/// Local reads that wait until this member has caught up with what it may have shown before its
-/// restart: a restart never shows an older revision.
+/// Serializable reads that wait until this member has caught up with what it may have served before its
+/// restart, so that a restart never exposes an older revision.
 #[derive(Default)]
 pub(crate) struct EarlyReads {
     waiting: VecDeque<Pending>,

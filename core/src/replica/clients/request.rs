@@ -1,4 +1,4 @@
-//! What clients can ask of a replica, already parsed, and what it answers.
+//! The parsed client requests that a replica accepts, and its responses.
 
 use alloc::boxed::Box;
 use alloc::rc::Rc;
@@ -19,31 +19,31 @@ use crate::store::{Maintenance, alarm, v2, v3};
 
 /// A client's request.
 ///
-/// Nearly all are a [`Read`] or a command's [`Body`], and a new one of those needs no variant here.
-/// The others take work of this member first: it finds out who asks, hashes a password, chooses a
-/// name, or asks the leader.
+/// Nearly all are a [`Read`] or a command's [`Body`], and adding one of those needs no variant here. The
+/// other variants need work on this member first: identifying the client, hashing a password, choosing an ID,
+/// or contacting the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// Looks at the applied state.
+    /// Reads the applied state.
     Read(Read),
-    /// Has a command put into the log as it is; answered by its outcome.
+    /// Proposes a command unchanged. The response is the outcome of applying it.
     Write(Body),
-    /// A request on behalf of a caller, while v2's rules count. A write, a read or a watch of the v2
-    /// store, a change of users and roles, or of the membership.
+    /// A request on behalf of a caller, while v2 auth is enabled: a write, read or watch of the v2 store, or
+    /// a change of users, roles or the membership.
     OnBehalf {
-        /// Who asks. That it is this user was checked.
+        /// The caller, already authenticated.
         claim: v2::auth::Claim,
-        /// What is asked.
+        /// The wrapped request.
         request: Box<Self>,
     },
-    /// What a v3 client asks who has to say who he is, or may have to.
+    /// A request of a v3 client that may need authentication.
     ByClient {
-        /// What he shows of it.
+        /// The credential that the client presented.
         credential: Credential,
-        /// What he asks.
+        /// The wrapped request.
         request: Box<Self>,
     },
-    /// Answers [`Response::Done`] if the caller may do what takes so much.
+    /// Answers [`Response::Done`] if the caller has this permission.
     Permission(Need),
     /// Changes v3's users and roles; answered by [`Response::V3Auth`].
     V3Auth {
@@ -52,13 +52,13 @@ pub enum Request {
         /// The new password.
         password: Option<Password>,
     },
-    /// A v3 user wants to be known by a token; answered by [`Response::V3Auth`].
+    /// Authenticates a v3 user and issues a token; answered by [`Response::V3Auth`].
     V3LogIn {
-        /// His name.
+        /// The user's name.
         user: String,
-        /// What was given.
+        /// The password that the client sent.
         password: Password,
-        /// Who waits for it.
+        /// The client's connection, for fair queueing.
         asker: Asker,
     },
     /// Changes v2's users and roles.
@@ -72,25 +72,25 @@ pub enum Request {
     Authenticate {
         /// The user's name.
         user: Bytes,
-        /// What was given.
+        /// The password that the client sent.
         password: Password,
-        /// Who waits for it.
+        /// The client's connection, for fair queueing.
         asker: Asker,
     },
-    /// Ends a watch of the request of this name. It has no answer.
+    /// Cancels the watch with this number that was opened under the same request ID. It has no response.
     V3Unwatch(i64),
     /// Grants a v3 lease; answered by [`Response::Lease`].
     LeaseGrant {
-        /// Its name; without one the member chooses.
+        /// The lease ID. If there is none, the member chooses one.
         lease: Option<v3::LeaseId>,
-        /// How long it is to live, in seconds; too few become the least that leases have.
+        /// The TTL in seconds. It is raised to the minimum TTL if it is lower.
         ttl: u64,
     },
     /// How long a v3 lease has left; answered by [`Response::Lease`].
     LeaseTime {
-        /// Its name.
+        /// The lease ID.
         lease: v3::LeaseId,
-        /// Whether it is kept alive: it has its whole time again.
+        /// Whether this is a keep-alive, which restarts the TTL.
         renews: bool,
     },
     /// Publishes this member's name and client URLs.
@@ -100,19 +100,19 @@ pub enum Request {
         /// `--advertise-client-urls`
         client_urls: Vec<String>,
     },
-    /// Hands leadership to that member.
+    /// Transfers leadership to that member.
     TransferLeadership(MemberId),
-    /// As many random bytes, fit for secrets; asked of the driver.
+    /// Gets this many cryptographically secure random bytes from the driver.
     Secret(usize),
     /// Makes a full backup due now. Only the leader takes it, and only if backups are enabled.
     Backup,
-    /// Raises the format level to the highest that this version supports, which ends the way back to
-    /// the previous version. Any member takes it. It succeeds at once if the level is in use.
+    /// Raises the format level to the highest that this version supports, after which a rollback is
+    /// impossible. Any member accepts it. It succeeds at once if the level is already in use.
     FinalizeUpgrade,
 }
 
 impl Request {
-    /// What is asked, on whose behalf ever.
+    /// The request without its `OnBehalf` or `ByClient` wrapper.
     #[must_use]
     pub fn asked(&self) -> &Self {
         match self {
@@ -130,7 +130,8 @@ impl Request {
         }
     }
 
-    /// Whether a member that applies no more entries cannot serve it. The leader renews leases.
+    /// Whether serving it requires this member to apply new entries. A lease renewal does not, because the
+    /// leader serves it.
     pub(crate) fn needs_new_entries(&self) -> bool {
         match self.asked() {
             Self::Read(read) => read.is_linearizable() || matches!(read, Read::V2Watch(_)),
@@ -155,7 +156,7 @@ impl Request {
             && matches!(self.asked(), Self::Write(Body::LeaseRevoke { .. }))
     }
 
-    /// On whose behalf it is asked of v2, if that was found out.
+    /// The v2 caller, if the request has one.
     #[must_use]
     pub fn claim(&self) -> Option<&v2::auth::Claim> {
         match self {
@@ -165,10 +166,10 @@ impl Request {
     }
 }
 
-/// What is answered from a member's applied state, and never reaches the log.
+/// A request that is served from a member's applied state, and never reaches the log.
 ///
-/// How new that state must be, who may ask and what is answered are each decided by a `match` without
-/// a wildcard: a new read does not compile until all of it is said.
+/// Its consistency, authorization and response are each decided by a `match` without a wildcard, so a new
+/// variant does not compile until all three are defined.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Read {
     /// A v2 read; with `quorum` it is linearizable, else answered from the local store.
@@ -181,8 +182,8 @@ pub enum Read {
     /// A v2 watch: answered by [`Response::V2Watching`], then by [`Response::V2Event`]s, until it
     /// is cancelled, or [`Response::V2WatchEnd`] or [`Response::V2WatchCut`] came.
     V2Watch(v2::Watch),
-    /// A v3 watch: answered by [`Response::V3Watching`], then by [`Response::V3Hits`], until the
-    /// request is cancelled. Further watches may be asked for under the same name.
+    /// A v3 watch: answered by [`Response::V3Watching`], then by [`Response::V3Hits`], until the request is
+    /// cancelled. More watches may be opened under the same request ID.
     V3Watch {
         /// Names the watch among those of this request.
         number: i64,
@@ -198,19 +199,19 @@ pub enum Read {
     },
     /// A transaction that only reads.
     V3ReadTxn {
-        /// What is read; no operation of either list changes anything.
+        /// The transaction. Neither of its branches writes.
         txn: v3::Txn,
         /// Whether the local store may answer without a read-index round.
         serializable: bool,
     },
     /// The hash of this member's v3 history: answered by [`v3::Answer::Hash`].
     V3Hash {
-        /// Up to which revision; zero is the present.
+        /// The last revision to hash. Zero means the current one.
         revision: i64,
     },
     /// The alarms of this kind, or all, after a read-index round.
     Alarms(Option<alarm::Kind>),
-    /// Whether the cluster may go back to this version, `3.6.0`, after a read-index round.
+    /// Checks, after a read-index round, whether the cluster may downgrade to this version, such as `3.6.0`.
     CheckDowngrade(String),
     /// Asks about v3's users and roles; answered by [`Response::V3Auth`].
     V3AuthQuery(v3::auth::Query),
@@ -225,12 +226,12 @@ pub enum Read {
     },
     /// Answers when the leader has confirmed that it leads: `/health`.
     Barrier,
-    /// Answers as soon as this member's state is no older than what it showed before its start.
+    /// Answers as soon as this member's state is no older than what it served before its restart.
     CaughtUp,
 }
 
 impl Read {
-    /// Whether its answer must be as new as the request: then it waits for a read-index round.
+    /// Whether the read is linearizable, and so waits for a read-index round.
     pub(crate) fn is_linearizable(&self) -> bool {
         match self {
             Self::V2Get { quorum: linearizable, .. } | Self::Members { linearizable } => {
@@ -255,12 +256,12 @@ impl Read {
     /// Whether a learner answers it.
     pub(crate) fn is_allowed_on_learner(&self) -> bool {
         match self {
-            // Whether the cluster works is for everybody to find out.
+            // Health checks must work on every member.
             Self::Barrier | Self::CaughtUp | Self::V2Watch(_) | Self::V3Hash { .. } => true,
             Self::V2Get { .. } | Self::V3Range { .. } | Self::Members { .. } => {
                 !self.is_linearizable()
             }
-            // Not even a transaction that reads nothing (etcd).
+            // As in etcd, a learner refuses even an empty transaction.
             Self::V3ReadTxn { .. }
             | Self::V3Watch { .. }
             | Self::V3AuthQuery(_)
@@ -272,24 +273,24 @@ impl Read {
     }
 }
 
-/// What a v3 client shows of who he is.
+/// The credential that a v3 client presents.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Credential {
-    /// Nothing.
+    /// No credential.
     None,
-    /// A token that he was given when he logged in. Each of a client's watches keeps it.
+    /// A token from a login. It is shared, because each of the client's watches keeps it.
     Token(Rc<str>),
-    /// The common name of his certificate, which was verified.
+    /// The common name of a verified client certificate.
     Certificate(Bytes),
-    /// A name and a password, and who waits for their check. This member judges them by what it
-    /// knows, which may be old: so they count for the permission [`Need::Name`] and nothing else.
+    /// A user name, a password, and the client's connection. They are checked against local state, which may
+    /// be stale, so they are valid only for [`Need::Name`].
     Password(Box<(String, Password, Asker)>),
-    /// It was found out who he is.
+    /// A caller that is already identified.
     Known(v3::auth::Caller),
 }
 
 impl core::fmt::Debug for Credential {
-    /// A token is as good as a password.
+    /// Redacts tokens too, because they are as sensitive as passwords.
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         match self {
             Self::None => f.write_str("None"),
@@ -301,28 +302,28 @@ impl core::fmt::Debug for Credential {
     }
 }
 
-/// What it takes to be told something that a member knows by itself.
+/// The permission required for information that a member serves locally.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Need {
-    /// To be a user.
+    /// Any authenticated user.
     Name,
-    /// To read these keys of v3's.
+    /// Read permission on these v3 keys.
     Keys(v3::Interval),
     /// The role `root`.
     Root,
 }
 
-/// Who waits for a password to be checked: what is fair goes by connections where nobody has shown
-/// a name yet.
+/// The connection that waits for a password check. Checks are queued fairly by connection, because the client
+/// is not authenticated yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Asker {
-    /// The connection, by a number of its own.
+    /// The connection's unique number.
     pub connection: u64,
-    /// How many passwords in a row it got wrong.
+    /// The number of consecutive wrong passwords on this connection.
     pub wrong: u32,
 }
 
-/// What every answer tells beside its content.
+/// The header of every response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Header {
     /// The present term.
@@ -335,77 +336,75 @@ pub struct Header {
     pub v2_index: u64,
 }
 
-/// A replica's answer.
+/// A replica's reply to a request.
 #[derive(Clone, Debug)]
 pub struct Reply {
-    /// See there.
+    /// The member's term, commit index and revisions at the time of the reply.
     pub header: Header,
-    /// The content.
+    /// The response, or why the request failed.
     pub outcome: Result<Response, Failure>,
 }
 
-/// The content of an answer.
+/// The body of a reply.
 #[derive(Clone, Debug)]
 pub enum Response {
     /// To a v2 write or read. The error is the store's, and is replicated like a success.
     V2(Result<Rc<v2::Event>, v2::Error>),
-    /// To a v2 read whose answer is large: the state tells it ([`v2::Store::list`]) as of
-    /// `Header::v2_index`, until the request is cancelled, which it must be.
+    /// The response to a large v2 read. The caller streams it from the store ([`v2::Store::list`]) as of
+    /// `Header::v2_index`, and must cancel the request afterwards.
     V2Listing(Box<v2::Listing>),
     /// A v2 watch is registered; `Header::v2_index` is the index at registration.
     V2Watching,
-    /// A v2 watch hears this. Long polls end with it.
+    /// An event for a v2 watch. It completes a long poll.
     V2Event(Rc<v2::Event>),
-    /// Nothing will follow: the watcher has had its one event. The connection of a stream that had it
-    /// from the history stays open, silent (as in etcd).
+    /// The watch has had its only event. As in etcd, a streaming watch that was served from the history keeps
+    /// its connection open, but gets no more events.
     V2WatchEnd,
-    /// Nothing will follow, and whoever wants to know more asks anew: he may not read there any more, too
-    /// much has waited for him, or this member has taken over a newer state and does not know what
-    /// happened between.
+    /// The watch is cancelled, and the client must open a new one. For example, it has lost read permission,
+    /// its backlog has overflowed, or this member has skipped events by installing a snapshot.
     V2WatchCut,
-    /// To a change of v2 users and roles; a refusal for want of permission to any request of an
-    /// administrator.
+    /// The result of a change of v2 users and roles. Also carries the permission error for any administrative
+    /// request.
     V2Auth(Result<v2::auth::Changed, v2::auth::ChangeError>),
-    /// To what is asked of v3's users and roles, unless it was refused, and to a login.
+    /// The response to a successful v3 auth request or login.
     V3Auth(v3::auth::Information),
-    /// The v3 watch of this number is not opened, or ended: whoever watches may not read there (any
-    /// more).
+    /// A v3 watch was refused or cancelled, because the client lacks read permission on its range.
     V3WatchDenied {
-        /// See there.
+        /// The watch's number within its request.
         number: i64,
-        /// Why.
+        /// The reason for the refusal.
         refusal: v3::auth::Refusal,
     },
     /// Whether the password was right.
     Authenticated(bool),
     /// To a v3 request. The error is the store's, and is replicated like a success.
     V3(Result<v3::Answer, v3::Error>),
-    /// To what operators read or change of the cluster as a whole.
+    /// The response to a cluster-wide maintenance request.
     Maintenance(Maintenance),
     /// To [`Request::LeaseTime`], none if there is no such lease; and to a grant.
     Lease(Option<LeaseTime>),
-    /// To [`Read::Leases`]: a leader tells them in the order in which they end.
+    /// To [`Read::Leases`]. A leader lists them in order of expiry.
     Leases(v3::LeaseList),
     /// The v3 watch of this number is registered. `Header::revision` is the newest revision.
     V3Watching(i64),
-    /// These watches have something to read, each from some revision on.
+    /// These watches have new events in the history, each starting at the given revision.
     V3Hits(Vec<v3::Hit>),
     /// To [`Read::Members`], sorted by id, and to a change of membership.
     Members(Vec<Member>),
     /// To [`Request::Secret`].
     Secret(Bytes),
-    /// To what has nothing to say.
+    /// Success, with no data to return.
     Done,
 }
 
-/// How long a lease lives.
+/// The granted and remaining TTL of a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseTime {
-    /// Its name.
+    /// The lease ID.
     pub lease: v3::LeaseId,
-    /// What it has after it was granted or kept alive, in seconds.
+    /// The granted TTL, in seconds.
     pub ttl: u64,
-    /// What it has left, in whole seconds; below zero if it should have ended before.
+    /// The remaining TTL, in whole seconds. Negative if the lease is overdue.
     pub remaining: i64,
 }
 
@@ -422,11 +421,11 @@ impl Response {
 /// Why a request was not carried out, or may not have been.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Failure {
-    /// Nothing came of it in time (5 s and two election timeouts). It may still happen.
+    /// The request timed out (5 s plus two election timeouts). It may still take effect.
     Timeout,
-    /// The same, and the leader was lost meanwhile.
+    /// Like `Timeout`, and the leader changed while the request waited.
     TimeoutLeaderLost,
-    /// The same, and the quorum was not connected.
+    /// Like `Timeout`, and this member is not connected to the leader.
     TimeoutDisconnected,
     /// The leadership that a linearizable read relied on has changed.
     LeaderChanged,
@@ -436,11 +435,11 @@ pub enum Failure {
     NotLeader,
     /// The encoded command exceeds `--max-request-bytes`.
     TooLarge,
-    /// Too much waits already.
+    /// Too many requests or bytes are pending.
     TooManyRequests,
     /// The quota is used up, or the log's disk is full.
     NoSpace,
-    /// The member is going.
+    /// The member is shutting down.
     Stopped,
     /// The target of a transfer is unknown, is a learner, or would refuse writes.
     BadTransferee,
@@ -450,7 +449,8 @@ pub enum Failure {
     Membership(crate::store::membership::MembershipError),
     /// A learner serves only serializable reads.
     Learner,
-    /// Members were found to hold different things, and nobody has said that it is over.
+    /// The CORRUPT alarm is active: the members' states were found to differ, and the alarm is not disarmed
+    /// yet.
     Corrupt,
     /// The command needs a higher format level than the cluster uses.
     FormatLevel {
@@ -506,9 +506,9 @@ pub struct Status {
     pub cluster: ClusterId,
     /// This member.
     pub member: MemberId,
-    /// Who leads, if known.
+    /// The leader, if known.
     pub leader: Option<MemberId>,
-    /// The role in etcd's words.
+    /// The Raft role, as etcd names it.
     pub role: crate::raft::RoleName,
     /// The present term.
     pub term: Term,
@@ -518,7 +518,7 @@ pub struct Status {
     pub applied_index: Index,
     /// The logical size of v3's part of the state, in bytes: the quota counts that.
     pub counted_bytes: u64,
-    /// The same of all of it.
+    /// The logical size of the whole state, in bytes.
     pub state_bytes: u64,
     /// The size of the log and the checkpoint on disk, in bytes.
     pub disk_bytes: u64,

@@ -1,4 +1,5 @@
-//! What clients ask: admitted, then proposed as a command, read, or given to a job.
+//! Dispatches client requests: each is admitted, and then proposed as a command, served as a read, or run as
+//! a job.
 
 use bytes::Bytes;
 
@@ -36,7 +37,7 @@ impl Replica {
         self.admit(id, request, None, effects);
     }
 
-    /// Begins what is asked, on behalf of a caller of v3 if one had to say who he is.
+    /// Admits and dispatches a request. `caller` is the v3 caller, if the client had to be identified.
     pub(crate) fn admit(
         &mut self,
         id: RequestId,
@@ -98,7 +99,7 @@ impl Replica {
                 self.on_log_in(id, Purpose::LogIn(user, password, asker));
             }
             Request::V3Unwatch(number) => watches::unwatch(id, number, self.machine.state_mut()),
-            // A caller was judged before he came here.
+            // A request with a caller has already passed `judge_early`.
             Request::Permission(_) if caller.is_some() => {
                 self.reply(id, Ok(Response::Done), effects);
             }
@@ -106,7 +107,7 @@ impl Replica {
         }
     }
 
-    /// Answers when the target leads.
+    /// Starts a leadership transfer. The reply is sent once the target leads.
     fn transfer(&mut self, id: RequestId, target: MemberId, effects: &mut Effects) {
         match self.hand_over_to(Some(target), LeaderReason::Operator, effects) {
             Err(_) => self.reply(id, Err(Failure::BadTransferee), effects),
@@ -118,14 +119,14 @@ impl Replica {
         }
     }
 
-    /// The quota is used up: the whole cluster takes nothing that grows until somebody has made room
-    /// and says so (etcd). Whoever asked is told so once all can see the alarm.
+    /// Handles a request that exceeds the quota. As in etcd, the NOSPACE alarm makes the whole cluster refuse
+    /// to add data until it is disarmed. The request fails once the alarm is applied.
     fn raise_no_space(&mut self, id: RequestId, effects: &mut Effects) {
         self.alarming.push((id, proposals::deadline(self.now, &self.options)));
         self.tell_no_space(effects);
     }
 
-    /// Raises the alarm, if somebody waits for it; and tells them when it is raised.
+    /// Proposes the NOSPACE alarm if requests wait for it, and fails them once it is applied.
     pub(crate) fn tell_no_space(&mut self, effects: &mut Effects) {
         if self.alarming.is_empty() {
             return;
@@ -141,7 +142,8 @@ impl Replica {
         }
     }
 
-    /// etcd looks up its auth switch in the store for each keys request, and counts that.
+    /// etcd reads the auth-enabled flag from the v2 store for each keys request, and its statistics count
+    /// that read.
     fn count_v2(&self, request: &Request) {
         if let Request::Write(Body::V2(_)) | Request::Read(Read::V2Get { .. } | Read::V2Watch(_)) =
             request.asked()
@@ -164,7 +166,7 @@ impl Replica {
         }
     }
 
-    /// The cluster's time: a leader makes it, everybody else only reads it.
+    /// The cluster time. The leader maintains it, and other members only read it.
     pub(crate) fn keep_time(&mut self) -> WallTime {
         let Self { now, raft, machine, clock, .. } = self;
         if raft.role() != RoleName::Leader {
@@ -176,7 +178,7 @@ impl Replica {
         })
     }
 
-    /// The table of waiting clients, and what proposing needs beside it.
+    /// Splits the replica into its pending proposals and the context needed to propose.
     pub(crate) fn way<'a>(&'a mut self, effects: &'a mut Effects) -> (&'a mut Proposals, Way<'a>) {
         let (time, short_of_memory) = (self.keep_time(), self.short_of_memory().next());
         let awaits_import = self.awaits_import();
@@ -208,8 +210,8 @@ impl Replica {
         (proposals, way)
     }
 
-    /// Proposes a command, or passes it on, on behalf of a user as a command has it. Without a request
-    /// nobody waits for it.
+    /// Proposes or forwards a command. `user` is the encoded caller, and `request` is `None` if no client
+    /// waits for the outcome.
     pub(crate) fn write(
         &mut self,
         request: Option<RequestId>,
@@ -231,7 +233,7 @@ impl Replica {
         }
     }
 
-    /// The same on the member's own behalf.
+    /// Proposes or forwards a command on the member's own behalf.
     pub(crate) fn write_own(&mut self, body: Body, effects: &mut Effects) {
         let is_judged = !matches!(body.guard(), Guard::Open);
         let user = if is_judged { Caller::Member.encode() } else { Bytes::new() };
@@ -282,8 +284,8 @@ impl Replica {
         if linearizable { self.reads.gather(read) } else { self.early.push(read) }
     }
 
-    /// What a [`Read::V2Get`] without quorum would be answered, where nothing has to be waited for, judged
-    /// or kept: a small file, while v2 has no authentication. None means that it has to be asked.
+    /// The fast path of a [`Read::V2Get`] without quorum, for a small file while v2 auth is disabled. If it
+    /// returns `None`, the caller must send an ordinary request.
     #[must_use]
     pub fn v2_file(&self, path: &Path) -> Option<Event> {
         let runs = self.stopping_since.is_none() && !self.stopped;
@@ -297,14 +299,14 @@ impl Replica {
         Pending { asked_by, purpose, since: self.now.monotonic, deadline }
     }
 
-    /// Goes on with a read whose round is over, and that the state is new enough for.
+    /// Continues a pending read, now that the applied state is new enough for it.
     pub(crate) fn answer_read(&mut self, pending: Pending, effects: &mut Effects) {
         if let Some(pending) = self.await_source(pending) {
             self.answer_current_read(pending, effects);
         }
     }
 
-    /// The same, for a read that need not wait for the source of an import.
+    /// Like `answer_read`, for a read that need not wait for the source of an import.
     pub(crate) fn answer_current_read(&mut self, pending: Pending, effects: &mut Effects) {
         use AskedBy::Client;
         match pending {
@@ -314,7 +316,7 @@ impl Replica {
             Pending { asked_by: AskedBy::Member(_, number), purpose: Purpose::Backup, .. } => {
                 self.on_backup_barrier(number, effects);
             }
-            // Members have no way to ask anything else.
+            // Unreachable in practice: peers forward only lease requests.
             Pending { asked_by: AskedBy::Member(..), .. }
             | Pending { purpose: Purpose::Backup, .. } => {}
             Pending { asked_by: Client(id), purpose: Purpose::Read(read, by), .. } => {
@@ -332,7 +334,7 @@ impl Replica {
             Pending {
                 asked_by: Client(id), purpose: Purpose::LogIn(user, given, asker), ..
             } => {
-                // Nobody may wait for it any more.
+                // The login may have been cancelled.
                 if let Some(wanted) = self.sessions.end_wait(id) {
                     self.log_in(id, (user, given, asker), wanted, effects);
                 }

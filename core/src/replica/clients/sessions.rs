@@ -1,11 +1,11 @@
-//! Who is known by a token: v3's users who have logged in.
+//! The auth tokens of v3 users who have logged in.
 //!
-//! A login is a command, so that all members know the token; how long ago it was used each of them
-//! counts for itself (etcd). Tokens are no part of the state: who asks a member that was started anew
-//! has to log in again.
+//! A login with a simple token goes through the log, so that all members know the token. As in etcd, each
+//! member tracks its idle time separately. Tokens are not part of the replicated state, so a client has to
+//! log in again at a member that has restarted.
 //!
-//! Tokens may also be signed ([`Job::SignToken`]). Then nobody remembers them, but what one says is kept
-//! for a while, since to check a signature takes a job.
+//! Tokens may instead be JWTs ([`Job::SignToken`]). Those are not stored, but their claims are cached for a
+//! while, because verifying a signature takes a job.
 //!
 //! [`Job::SignToken`]: crate::replica::Job::SignToken
 
@@ -17,58 +17,57 @@ use crate::replica::{Bearer, JobId, Request, RequestId};
 use crate::store::Session;
 use crate::time::{Duration, Instant, WallTime};
 
-/// Tokens that are known at once. Beyond that one goes of the user who has most.
+/// The most simple tokens that are kept. Beyond that, `make_room` evicts one for each login.
 const TOKENS_MAX: usize = 100_000;
-/// Signed tokens whose content is remembered.
+/// The most JWTs whose claims are cached.
 const BEARERS_MAX: usize = 4_096;
-/// For how long one is remembered before it is read again: the keys that it was signed with may have
-/// been given up.
+/// How long a JWT is cached before it is verified again, since its signing key may have been retired.
 const BEARER_TIME: Duration = Duration::from_secs(60);
-/// Requests that wait until a signed token is read.
+/// The most requests that may wait for the verification of a JWT.
 const READING_MAX: usize = 4_096;
 
 /// # Invariants
-/// - `by_end` has every token once, under its end, and so has its user's row in `by_user`. No row is
-///   empty.
+/// - Every token appears once in `by_end` and once in its user's set in `by_user`, under its expiry time.
+/// - No set in `by_user` is empty.
 pub(crate) struct Sessions {
     tokens: BTreeMap<Rc<str>, Known>,
     by_end: BTreeSet<(Instant, Rc<str>)>,
     by_user: BTreeMap<Rc<str>, BTreeSet<(Instant, Rc<str>)>>,
-    /// None if tokens are signed.
+    /// The TTL of simple tokens. `None` if tokens are JWTs.
     ttl: Option<Duration>,
     bearers: BTreeMap<String, Bearer>,
     reading: BTreeMap<JobId, Reading>,
-    /// Requests of those who want to log in, while their passwords are checked.
+    /// The logins that wait for their password check.
     waiting: BTreeMap<RequestId, Wanted>,
     logins: u64,
 }
 
-/// What a password is shown for.
+/// The purpose of a password check.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Wanted {
     Token,
-    /// For this request alone: that takes no leader.
+    /// To authorize this request only, which needs no leader.
     Permission,
 }
 
-/// A request whose signed token is being read.
+/// A request whose JWT is being verified.
 pub(crate) struct Reading {
     pub(crate) id: RequestId,
     pub(crate) token: String,
     pub(crate) request: Request,
-    /// This member is as new as the request.
+    /// A read-index round has completed since the request arrived.
     pub(crate) is_late: bool,
 }
 
 struct Known {
     user: Rc<str>,
-    /// Of his password: see [`crate::store::v3::auth::User::mark`].
+    /// The fingerprint of the user's password: see [`crate::store::v3::auth::User::mark`].
     mark: u64,
     end: Instant,
 }
 
 impl Sessions {
-    /// A token counts for `ttl` after it was used last, if it is not signed.
+    /// A simple token expires `ttl` after its last use. `None` selects JWTs.
     pub(crate) fn new(ttl: Option<Duration>) -> Self {
         Self {
             tokens: BTreeMap::new(),
@@ -88,12 +87,12 @@ impl Sessions {
         self.tokens.get(token).map(|known| &*known.user).or_else(signed)
     }
 
-    /// Whether tokens are signed.
+    /// Whether tokens are JWTs.
     pub(crate) fn are_signed(&self) -> bool {
         self.ttl.is_none()
     }
 
-    /// What a signed token says, if it was read before and has not expired.
+    /// The cached claims of a JWT, unless they have expired.
     pub(crate) fn bearer(&mut self, now: WallTime, token: &str) -> Option<&Bearer> {
         if self.bearers.get(token).is_some_and(|bearer| bearer.end <= now) {
             self.bearers.remove(token);
@@ -101,7 +100,7 @@ impl Sessions {
         self.bearers.get(token)
     }
 
-    /// A request waits for this job. It comes back if there are too many.
+    /// Makes a request wait for a verification job. Returns the request if too many are waiting.
     pub(crate) fn read(&mut self, job: JobId, reading: Reading) -> Option<Reading> {
         if self.reading.len() >= READING_MAX {
             return Some(reading);
@@ -110,7 +109,7 @@ impl Sessions {
         None
     }
 
-    /// A signed token was read: who waited for that.
+    /// Caches the claims of a valid JWT, and returns the request that waited for the job.
     pub(crate) fn on_read(
         &mut self,
         now: WallTime,
@@ -128,7 +127,7 @@ impl Sessions {
         Some(reading)
     }
 
-    /// Forgets what is over, or else what is soonest.
+    /// Evicts the expired JWTs, or else the one that expires first.
     fn forget_bearer(&mut self, now: WallTime) {
         self.bearers.retain(|_, bearer| bearer.end > now);
         if self.bearers.len() < BEARERS_MAX {
@@ -146,7 +145,7 @@ impl Sessions {
         self.reading.retain(|_, reading| reading.id != request);
     }
 
-    /// Takes the requests that wait here, for a member that goes.
+    /// Takes the requests that wait for a JWT verification, at shutdown.
     pub(crate) fn drain(&mut self) -> impl Iterator<Item = RequestId> + use<> {
         core::mem::take(&mut self.reading).into_values().map(|reading| reading.id)
     }
@@ -156,18 +155,18 @@ impl Sessions {
         self.waiting.insert(request, wanted);
     }
 
-    /// It does so no more. What it wanted, if it did.
+    /// Ends a request's wait for a password check. Returns the check's purpose if the request was waiting.
     pub(crate) fn end_wait(&mut self, request: RequestId) -> Option<Wanted> {
         self.waiting.remove(&request)
     }
 
-    /// A number that no other login of this start has.
+    /// A login number that is unique within this incarnation.
     pub(crate) fn next_login(&mut self) -> u64 {
         self.logins += 1;
         self.logins
     }
 
-    /// A command has changed who is known.
+    /// Applies a login, or the invalidation of all tokens.
     pub(crate) fn change(&mut self, now: Instant, session: Session) {
         let Some(ttl) = self.ttl else { return };
         match session {
@@ -196,8 +195,10 @@ impl Sessions {
         }
     }
 
-    /// Forgets a token, so that another one of this user has room: his own that was not used for longest
-    /// if he has his share, or else one of whoever has most. Nobody logs others out by logging in.
+    /// Evicts one least recently used token to make room for a login.
+    ///
+    /// The token is this user's if the user already has a fair share, and otherwise belongs to the user with
+    /// the most. Repeated logins therefore cannot log other users out.
     fn make_room(&mut self, user: &str) {
         let share = TOKENS_MAX / self.by_user.len().max(1);
         let own = self.by_user.get(user).filter(|row| row.len() >= share);
@@ -222,12 +223,12 @@ impl Sessions {
         }
     }
 
-    /// Whose token it is, and the mark of his password when he got it. It counts anew.
+    /// Returns a token's user and the password fingerprint at login, and refreshes the token's TTL.
     pub(crate) fn find(&mut self, now: Instant, token: &str) -> Option<(&str, u64)> {
         let known = self.tokens.get_mut(token).filter(|known| known.end > now)?;
         let ttl = self.ttl?;
         let end = now + ttl;
-        // Moved only now and then: it is asked for with every request.
+        // This runs for every request, so the indexes are updated only once per sixteenth of the TTL.
         if end.since(known.end) * 16 >= ttl
             && let Some(row) = self.by_user.get_mut(&known.user)
         {

@@ -1,13 +1,13 @@
-//! Requests of v3's clients, while v3's users count.
+//! Authentication and authorization of requests while v3 auth is enabled.
 //!
-//! What is asked comes with what the client shows of who he is ([`Request::ByClient`]), and goes on as
-//! what it was, with a caller. A read is judged by the state that answers it, and a write where it
-//! stands in the log. What takes the role `root`, or comes from nobody, is refused here already, so that
-//! it costs neither an entry nor the hash of a password.
+//! A request arrives with its credential ([`Request::ByClient`]), and continues unwrapped, with a caller.
+//! Permissions are checked when a read is served and when a write is applied. A request that is
+//! unauthenticated, or lacks a required `root` role, is already refused here, so that it costs neither a log
+//! entry nor a password hash.
 //!
-//! **A token may be known elsewhere first.** One whose place in the log is not applied here waits for a
-//! round that makes this member as new as the request; who is unknown then is unknown. So does a
-//! login, and what changes something and would be refused: who may do it may be news as well.
+//! **The local auth state may be stale.** A token whose login is not applied here waits for a read-index
+//! round, and is refused only if it is still unknown afterwards. Logins also wait for a round, and so do
+//! writes that would be refused, because the user or the permission may be new.
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -29,18 +29,19 @@ use crate::store::v2::auth::PasswordHash;
 use crate::store::v3;
 use crate::store::v3::auth::{Access, Caller, ROOT, Refusal, User};
 
-/// Who a client is found to be.
+/// The result of identifying a client.
 enum Identified {
     As(Caller),
-    /// This member may not know yet.
+    /// The token's login may not be applied here yet.
     Later,
     Unknown,
-    /// What his token says must be found out.
+    /// A JWT that has to be verified first.
     Bearer(String),
 }
 
 impl Replica {
-    /// A client asks, and shows who he is. `is_late` if this member is as new as the request.
+    /// Handles a request with a credential. `is_late` means that a read-index round has completed since the
+    /// request arrived.
     pub(crate) fn on_call(
         &mut self,
         id: RequestId,
@@ -53,19 +54,20 @@ impl Replica {
         {
             return self.log_in(id, (**login).clone(), Wanted::Permission, effects);
         }
-        // What takes a mere permission is local, and must be told also where nobody leads. Who is known
-        // already is asked nothing.
+        // A plain permission check is local, and must work without a leader. A caller that is already
+        // identified need not wait either.
         let is_known = matches!(credential, Credential::Known(_));
         let is_local = match &request {
             Request::Permission(need) => *need == Need::Name || self.has_joined(),
-            // A load can take longer than a lease lasts.
+            // Loading a snapshot can take longer than a lease's TTL.
             Request::LeaseTime { renews: true, .. } => {
                 self.is_loading_snapshot() && self.has_caught_up()
             }
             _ => false,
         };
         if !self.shows_state() && !is_known && !is_local {
-            // To wait for its own log tells this member nothing of what others have committed.
+            // Replaying the local log does not reveal what others have committed, so this wait does not
+            // replace a read-index round.
             let is_late = is_late || Bug::StaleRefusal.is_planted();
             let read = self.identify_later(id, (credential, request), is_late);
             return self.early.push(read);
@@ -150,7 +152,7 @@ impl Replica {
         }
     }
 
-    /// What a signed token says is known.
+    /// Continues a request after the verification of its JWT.
     pub(crate) fn on_bearer(&mut self, job: JobId, bearer: Option<Bearer>, effects: &mut Effects) {
         let Some(Reading { id, request, token, is_late }) =
             self.sessions.on_read(self.now.wall, job, bearer.as_ref())
@@ -166,8 +168,8 @@ impl Replica {
         }
     }
 
-    /// It is known who asks. He may show himself `again`, if there is something to it, once this
-    /// member is as new as his request.
+    /// Authorizes and admits a request whose caller is identified. If `again` has a credential, a write that
+    /// would be refused is checked once more after a read-index round.
     fn begin_for(
         &mut self,
         id: RequestId,
@@ -210,14 +212,14 @@ impl Replica {
         }
         let guard = match request {
             Request::Write(Body::V3(v3::Write::Compact { .. })) => Guard::Root,
-            // An alarm outweighs his rights (etcd), and that is found out where it stands in the log.
+            // As in etcd, an alarm takes precedence over a permission error. Both are checked at apply.
             Request::Write(Body::V3(write))
                 if *caller != Caller::Nobody || state.alarm_against(write).is_some() =>
             {
                 Guard::Open
             }
             Request::Write(body) => body.guard(),
-            // Who catches up wants a copy of everything.
+            // `CaughtUp` precedes requests that expose all data, such as a snapshot download.
             Request::Read(Read::CheckDowngrade(_) | Read::V3Hash { .. } | Read::CaughtUp)
             | Request::V3Auth { .. }
             | Request::TransferLeadership(_)
@@ -225,7 +227,7 @@ impl Replica {
             | Request::FinalizeUpgrade
             | Request::Permission(Need::Root) => Guard::Root,
             Request::LeaseTime { lease, renews: true } => Guard::Lease(*lease),
-            // Which leases he may see is looked at once, when they are told.
+            // Permissions on the listed leases are checked only once, when the list is served.
             Request::Read(Read::Alarms(_) | Read::Members { .. } | Read::Leases)
             | Request::LeaseGrant { .. }
             | Request::LeaseTime { .. }
@@ -238,7 +240,7 @@ impl Replica {
         state.judge_v3(guard, caller)
     }
 
-    /// Whether a read may be answered by the state as it is.
+    /// Authorizes a read against the current state.
     pub(crate) fn judge_read(&self, read: &Read, caller: &Caller) -> Result<(), Refusal> {
         let state = self.machine.state();
         let auth = state.v3_auth();
@@ -262,14 +264,14 @@ impl Replica {
                     auth.check_lease(caller, (id, state.v3()), Access::Read)
                 })
             }
-            // These were judged when they were asked.
+            // `judge_early` has authorized these.
             Read::CheckDowngrade(_) | Read::V3Hash { .. } | Read::CaughtUp => Ok(()),
-            // These are judged by who answers them, or are for everybody.
+            // These are authorized where they are served, or need no permission.
             Read::V3AuthQuery(_) | Read::V2Get { .. } | Read::V2Watch(_) | Read::Barrier => Ok(()),
         }
     }
 
-    /// Tells a client that he may not have what he asks.
+    /// Replies with an auth error.
     fn refuse(&self, id: RequestId, request: &Request, refusal: Refusal, effects: &mut Effects) {
         match request {
             Request::Read(read) => self.refuse_read(id, read, refusal, effects),
@@ -277,7 +279,7 @@ impl Replica {
         }
     }
 
-    /// The same of a read; of watches, which one.
+    /// Replies to a read with an auth error. For a watch, the reply includes its number.
     pub(crate) fn refuse_read(
         &self,
         id: RequestId,
@@ -298,8 +300,8 @@ impl Replica {
         self.reply(id, Ok(Response::V3(Err(v3::Error::Auth(refusal)))), effects);
     }
 
-    /// Somebody wants to be known by a token. Perhaps he was made a user just now, by way of another
-    /// member: this one is to know.
+    /// Starts a login. It waits for a read-index round, because the user may just have been created through
+    /// another member.
     pub(crate) fn on_log_in(&mut self, id: RequestId, login: Purpose) {
         self.sessions.wait(id, Wanted::Token);
         let read = self.new_read(AskedBy::Client(id), login);
@@ -309,7 +311,7 @@ impl Replica {
         self.reads.gather(read);
     }
 
-    /// A read is over before its round is: it may have been a login, or a write.
+    /// Cleans up after a pending read that is abandoned, in case it stood for a login or a write.
     pub(crate) fn end_wait(&mut self, read: &Pending) {
         if let AskedBy::Client(id) = read.asked_by {
             self.sessions.end_wait(id);
@@ -332,7 +334,7 @@ impl Replica {
         if known.is_some_and(|known| known.hash.is_none()) {
             return self.deny(id, Refusal::NoPassword, effects);
         }
-        // Who does not exist costs as much as who does.
+        // An unknown user is checked against root's hash, so that timing does not reveal which users exist.
         let held_against = known.or_else(|| auth.user(ROOT)).and_then(|user| user.hash.clone());
         let Some(hash) = held_against else {
             return self.deny(id, Refusal::WrongPassword, effects);
@@ -356,7 +358,7 @@ impl Replica {
         self.begin_password_jobs(effects);
     }
 
-    /// The password of somebody who wants to log in was held against that hash.
+    /// Continues a login after its password was checked against `hash`.
     pub(crate) fn on_password(
         &mut self,
         id: RequestId,
@@ -386,7 +388,7 @@ impl Replica {
     }
 }
 
-/// Whether a request is judged once more where it stands in the log.
+/// Whether a request is authorized again when it is applied.
 fn is_judged_in_log(request: &Request) -> bool {
     matches!(
         request,
@@ -394,13 +396,13 @@ fn is_judged_in_log(request: &Request) -> bool {
     )
 }
 
-/// Who holds a signed token. He was known when it was signed.
+/// The caller for a JWT, with the auth revision at which the token was signed.
 fn caller_of(bearer: &Bearer) -> Caller {
     let name = Bytes::copy_from_slice(bearer.user.as_bytes());
     Caller::User { name, revision: bearer.revision }
 }
 
-/// Where the log has the login that a token is of.
+/// The log index of the login that issued a simple token.
 fn place_of(token: &str) -> Option<Index> {
     let (_, place) = token.rsplit_once('.')?;
     place.parse().ok().map(Index)

@@ -1,13 +1,12 @@
-//! Watches of this member's clients. Local: they are no part of the replicated state.
+//! The watches of this member's clients. They are local, and not part of the replicated state.
 //!
-//! A v2 watch is told its events. An event is shared until it is told; then each client gets a copy
-//! of his own. So a turn tells only so much, and what is left stays where it is shared: one change of
-//! a large value that thousands watch would fill the memory otherwise, before the first of them could
-//! take his copy.
+//! A v2 watch is sent its events. An event is shared until delivery, when each client gets a copy. A turn
+//! therefore delivers a limited number of bytes, and the rest stays shared. Otherwise one change of a large
+//! value with thousands of watchers would exhaust memory before any client had read its copy.
 //!
-//! v3's watches are only told where there is something to read, all of a request together and once a
-//! turn. When users or roles have changed, all of them are judged anew, some each turn; whoever may not
-//! read there any more hears so, and nobody hears of anything new before that is done.
+//! A v3 watch is only notified that the history has new events for it, in one reply per request and turn.
+//! When users or roles change, all v3 watches are authorized again, a batch in each turn. Those that have
+//! lost read permission are cancelled, and no watch is notified until all are checked.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -21,35 +20,34 @@ use crate::store::v2::auth::Claim;
 use crate::store::v3::auth::{Access, Caller};
 use crate::store::{v2, v3};
 
-/// v3 watches that are judged anew in one turn.
+/// The most v3 watches that are reauthorized in one turn.
 const REVIEWED_PER_TURN: usize = 1_000;
 
 /// # Invariants
-/// - `open` are the requests whose watch the store knows, under the request's own number.
+/// - `open` has the requests with a watch in the v2 store. The watch ID is the request ID.
 #[derive(Default)]
 pub(crate) struct Watches {
     open: BTreeSet<RequestId>,
-    /// There was more to tell than a turn allows.
+    /// The last turn's budget ran out with work left.
     are_behind: bool,
-    /// Requests with v3 watches, which the store knows under the request's own number, and whose they
-    /// are.
+    /// The requests with v3 watches, and their callers. The store's stream ID is the request ID.
     streams: BTreeMap<RequestId, Caller>,
     review: Review,
 }
 
-/// Which v3 watches were judged by the rules as they are.
+/// The progress of reauthorizing v3 watches after an auth change.
 #[derive(Default)]
 struct Review {
-    /// Whether the rules counted, and their revision.
+    /// Whether auth was enabled, and the auth revision.
     rules: (bool, u64),
-    /// Not all were judged by them.
+    /// Some watches are not checked against `rules` yet.
     is_due: bool,
-    /// Those up to this one were.
+    /// The last watch that was checked.
     last: Option<v3::Watcher>,
 }
 
 impl Watches {
-    /// Whether the next turn has something to tell, whatever happens.
+    /// Whether work is left for the next turn, even if no input arrives.
     pub(crate) fn are_behind(&self) -> bool {
         self.are_behind
     }
@@ -67,7 +65,7 @@ impl Watches {
         Response::V3Watching(number)
     }
 
-    /// Registers a watch; the response says so, or why not.
+    /// Registers a v2 watch, and returns the confirmation or the error.
     pub(crate) fn open(
         &mut self,
         id: RequestId,
@@ -94,7 +92,7 @@ impl Watches {
         }
     }
 
-    /// Passes on what watches have heard, as far as a turn allows.
+    /// Delivers pending v2 events, up to the turn's budget.
     pub(crate) fn deliver(&mut self, state: &mut State, mut tell: impl FnMut(RequestId, Response)) {
         let mut bytes = 0;
         self.are_behind = false;
@@ -124,7 +122,7 @@ impl Watches {
         }
     }
 
-    /// Judges v3 watches anew if users or roles have changed. Whether all were judged.
+    /// Reauthorizes a batch of v3 watches if users or roles have changed. Returns whether all are checked.
     pub(crate) fn review(
         &mut self,
         state: &mut State,
@@ -144,7 +142,8 @@ impl Watches {
         for (watcher, interval) in state.v3().watchers_behind(review.last).take(REVIEWED_PER_TURN) {
             (judged, review.last) = (judged + 1, Some(watcher));
             let caller = match self.streams.get(&RequestId(watcher.stream)) {
-                // It counts who he is, not when that was found out.
+                // Use the current auth revision: a watch must not be cancelled just because its login is
+                // older.
                 Some(Caller::User { name, .. }) => {
                     Caller::User { name: name.clone(), revision: rules.1 }
                 }
@@ -171,7 +170,7 @@ impl Watches {
         streams.inspect(|id| state.v3_mut().unwatch_all(id.0)).collect()
     }
 
-    /// Ends all v2 watches of a store that stays.
+    /// Cancels all v2 watches in the store, and returns their requests.
     pub(crate) fn cut_all(&mut self, state: &mut State) -> Vec<RequestId> {
         for id in &self.open {
             state.v2_mut().cancel(v2::WatchId(id.0));
@@ -185,7 +184,7 @@ impl Watches {
     }
 }
 
-/// Tells v3 watches where they have something to read.
+/// Notifies the v3 watches that have new events.
 pub(crate) fn tell_hits(state: &mut State, mut tell: impl FnMut(RequestId, Response)) {
     let hits = state.v3_mut().take_hits();
     for hits in hits.chunk_by(|a, b| a.watcher.stream == b.watcher.stream) {

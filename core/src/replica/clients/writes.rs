@@ -1,14 +1,15 @@
-//! Commands of this member's clients, from their proposal to their outcome.
+//! Tracks this member's commands from proposal to outcome.
 //!
-//! A command is recognised by its identity when it is applied
-//! here; until then its place is kept, in the order of the counters, which is also the order of the
-//! deadlines. What happened to a command whose time is up is unknown, and its client is told so.
+//! A command is recognised by its identity when it is applied here. Until then it has a slot. Slots are
+//! ordered by counter, which is also the order of their deadlines. The outcome of a command that times out is
+//! unknown, and its client gets a timeout error.
 //!
-//! A command that is submitted for one term can be appended only in that term. Terms never decrease
-//! along the log, so once this member has applied an entry of a later term without meeting the command,
-//! it can never commit, and is submitted again. A snapshot hides what was applied, and ends that proof.
+//! A command that is submitted for one term can be appended only in that term. Terms never decrease along the
+//! log, so once this member has applied an entry of a later term without seeing the command, the command can
+//! never commit, and is submitted again. This does not hold across an installed snapshot, which may include
+//! the command.
 //!
-//! So a parked command is in no log. A *withdrawn* command is never submitted again: it is dropped if
+//! A parked command is therefore in no log. A *withdrawn* command is never submitted again: it is dropped if
 //! it is parked, or as soon as it would be.
 
 use alloc::collections::{BTreeMap, VecDeque};
@@ -57,7 +58,7 @@ struct Waiting {
     counter: u64,
     bytes: usize,
     copies: Share,
-    /// None when the member itself asks.
+    /// `None` for the member's own commands.
     request: Option<RequestId>,
     since: Instant,
     deadline: Instant,
@@ -75,14 +76,14 @@ pub(crate) struct Submission {
 }
 
 impl Submission {
-    /// A cluster key records the term in which it was drawn, so the next leader draws its own.
+    /// A cluster key records the term in which it was generated, so the next leader generates its own.
     fn is_repeatable(&self) -> bool {
         let command = Command::decode(self.payload.clone());
         command.is_ok_and(|it| !matches!(it.body, Body::ClusterKey(_)))
     }
 }
 
-/// A command whose time is up.
+/// A command that has timed out.
 pub(crate) struct Expired {
     pub(crate) request: Option<RequestId>,
     pub(crate) since: Instant,
@@ -108,12 +109,12 @@ impl Writes {
         }
     }
 
-    /// Whether any command of this start was applied.
+    /// Whether any command of this incarnation was applied.
     pub(crate) fn has_applied(&self) -> bool {
         self.has_applied
     }
 
-    /// A command was applied, perhaps one of this start: ends the wait for it.
+    /// Ends the wait for an applied command, if this incarnation proposed it.
     pub(crate) fn applied(&mut self, identity: Identity) -> Option<Option<RequestId>> {
         self.has_applied |= self.is_own(identity);
         self.close(identity)
@@ -128,7 +129,7 @@ impl Writes {
         self.bytes
     }
 
-    /// The size of a command, once it is encoded under its identity.
+    /// Records the encoded size of a command.
     pub(crate) fn weigh(&mut self, counter: u64, bytes: usize) {
         if let Some(Some(waiting)) = self.slot(counter) {
             waiting.bytes = bytes;
@@ -166,7 +167,7 @@ impl Writes {
         self.count
     }
 
-    /// A place for a new command.
+    /// Allocates a slot and an identity for a new command.
     pub(crate) fn open(
         &mut self,
         request: Option<RequestId>,
@@ -218,8 +219,8 @@ impl Writes {
         })
     }
 
-    /// Keeps a command that was passed on, and not taken, until there is another leader. False if
-    /// nobody waits for it.
+    /// Parks a submitted command that is known not to commit, or drops it if it was withdrawn. Returns false
+    /// if no client waits for such a submission.
     pub(crate) fn take_back(&mut self, counter: u64) -> bool {
         let Some(Some(waiting)) = self.slot(counter) else { return false };
         let Some(submission) = waiting.submission.take() else { return false };
@@ -287,8 +288,7 @@ impl Writes {
         self.slots.get_mut(position).filter(|slot| slot.is_some())
     }
 
-    /// Ends the wait for a command. None if it is not ours or nobody
-    /// waits any more.
+    /// Ends the wait for a command. Returns `None` if it is not ours or is no longer pending.
     pub(crate) fn close(&mut self, identity: Identity) -> Option<Option<RequestId>> {
         if !self.is_own(identity) {
             return None;
@@ -298,7 +298,7 @@ impl Writes {
         Some(waiting.request)
     }
 
-    /// Ends the wait for a command of this start that was refused.
+    /// Ends the wait for a refused command of this incarnation.
     pub(crate) fn refuse(&mut self, counter: u64) -> Option<Option<RequestId>> {
         let identity = Identity { member: self.member, incarnation: self.incarnation, counter };
         self.close(identity)
@@ -320,7 +320,7 @@ impl Writes {
         self.slots.front()?.as_ref().map(|waiting| waiting.deadline)
     }
 
-    /// Keeps the front occupied, so that its deadline is the first one.
+    /// Drops empty slots from the front, so that the first slot has the earliest deadline.
     fn trim(&mut self) {
         while matches!(self.slots.front(), Some(None)) {
             self.slots.pop_front();
@@ -328,12 +328,12 @@ impl Writes {
         }
     }
 
-    /// The present start of this member.
+    /// This member's current incarnation.
     pub(crate) fn incarnation(&self) -> Incarnation {
         self.incarnation
     }
 
-    /// Ends the wait of whoever had this member pass on that it is to be removed.
+    /// Takes the request, if any, for which this member has forwarded its own removal.
     pub(crate) fn take_removal(&mut self) -> Option<RequestId> {
         let own = Body::Membership(Change::Remove(self.member));
         let is_removal = |waiting: &Waiting| {
@@ -346,7 +346,7 @@ impl Writes {
         waiting.request
     }
 
-    /// Ends every wait, for a member that goes.
+    /// Takes all pending requests, at shutdown.
     pub(crate) fn drain(&mut self) -> Vec<RequestId> {
         self.first += self.slots.len() as u64;
         self.count = 0;
@@ -357,7 +357,7 @@ impl Writes {
         waiting.chain(self.dropped.drain(..)).collect()
     }
 
-    /// What a client is told when its time is up.
+    /// Chooses the error for a request that has timed out.
     pub(crate) fn failure(
         expired_since: Instant,
         leader_known: bool,

@@ -96,7 +96,7 @@ pub(super) struct Link {
     pub(super) is_steady: bool,
 }
 
-/// How one member is getting on, and which peers it reaches.
+/// One member's report of its progress, and of the peers that it reaches.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Condition {
     /// The sender's monotonic clock.
@@ -122,8 +122,8 @@ pub struct Condition {
     /// Nothing has arrived for its log since the last report, and it has nothing to sync or apply.
     pub(super) is_log_idle: bool,
     pub(super) is_stalled: bool,
-    /// It refuses writes for want of disk space or memory. Version 0.4.0 does not report this, so it is
-    /// encoded as an optional field behind the others.
+    /// It refuses writes for lack of disk space or memory. Version 0.4.0 does not report this, so it is
+    /// encoded as an optional trailing field.
     #[serde(skip)]
     pub is_short: Option<bool>,
 }
@@ -133,7 +133,7 @@ impl Condition {
         report.is_some_and(|it| it.is_short.is_some())
     }
 
-    /// This report for a peer, whose own report shows what it understands.
+    /// Adapts this report to a peer's version, which is inferred from the peer's own report.
     pub(super) fn readable_by(&self, peer: Option<&Self>) -> Self {
         let can_lead = self.can_lead && (Self::is_extended(peer) || self.accepts_writes());
         Self { reason: self.reason.readable_by(peer), can_lead, ..self.clone() }
@@ -143,7 +143,8 @@ impl Condition {
         self.is_short.map_or(self.is_preferable, |is_short| !is_short)
     }
 
-    /// Whether nothing proves that it would refuse writes as the leader.
+    /// True unless the member is known to be stalled or short of resources, and so would refuse writes as
+    /// leader.
     pub(super) fn is_fit(&self) -> bool {
         self.is_short != Some(true) && !self.is_stalled
     }

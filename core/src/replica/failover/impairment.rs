@@ -1,4 +1,4 @@
-//! Whether this member is stalled or cut off. Times grow by one interval in each review.
+//! Detects whether this member is stalled or cut off. Each review adds one review interval to the durations.
 
 use super::Facts;
 use super::survey::Survey;
@@ -12,7 +12,7 @@ const STALLED_AFTER_MIN: Duration = Duration::from_secs(4);
 pub(super) struct Impairment {
     /// How far this member could apply at the last review.
     applicable: Index,
-    /// For how long that has stood still while the others committed.
+    /// How long `applicable` has not advanced while the others committed.
     left_behind_for: Duration,
     is_left_behind: bool,
     /// For how long one WAL write has waited while the others were a quorum with fast disks.

@@ -44,7 +44,7 @@ pub(super) struct Failover {
     is_receiving: bool,
 }
 
-/// What a review needs to know beside Raft's state.
+/// The inputs of a review, other than Raft's state.
 struct Facts {
     member: MemberId,
     timeout: Duration,
@@ -176,7 +176,7 @@ impl Replica {
         self.failover.impairment.is_stalled(self.now.monotonic, &self.raft)
     }
 
-    /// Heartbeats alone prove only one direction.
+    /// Whether messages pass both to and from the leader. Heartbeats alone prove only one direction.
     fn has_leader_link(&self) -> bool {
         let is_unheard = |it| self.failover.survey.is_unheard_by(it, self.election_timeout());
         self.reaches_leader() && !self.raft.leader().is_some_and(is_unheard)
@@ -191,7 +191,7 @@ impl Replica {
         if lasts { time } else { Duration::ZERO }
     }
 
-    /// Whether that has lasted for two election timeouts.
+    /// Whether `cut_off_for` has reached two election timeouts.
     #[must_use]
     pub fn is_cut_off(&self) -> bool {
         self.cut_off_for() >= self.election_timeout() * 2
@@ -210,7 +210,7 @@ impl Replica {
         self.failover.obstacles.lasting()
     }
 
-    /// When one of them was first seen. None if it is not among them.
+    /// When an obstacle was first seen. `None` if `obstacles` does not list it.
     #[must_use]
     pub fn obstacle_since(&self, obstacle: Obstacle) -> Option<WallTime> {
         self.failover.obstacles.since(obstacle)
@@ -230,7 +230,7 @@ impl Replica {
     }
 
     pub(super) fn review_due(&self) -> Option<Instant> {
-        // The last review of a member that is left alone clears what it knew.
+        // A member that has become the only one reviews until its old obstacles are cleared.
         let has_news = !self.is_alone() || !self.failover.obstacles.is_empty();
         (has_news && self.levels.supported() >= Level::Four).then_some(self.failover.review_at)
     }
@@ -243,13 +243,14 @@ impl Replica {
         }
     }
 
-    /// The leader of `term` is about to hand over to this member.
+    /// The leader of `term` is about to transfer leadership to this member.
     pub(super) fn on_transfer(&mut self, from: MemberId, term: Term, reason: LeaderReason) {
         if (Some(from), term) != (self.raft.leader(), self.raft.term()) {
             return;
         }
         self.failover.placement.set_reason(term.next(), reason);
-        // After these two, some holders of leases must first reconnect or find the leader again.
+        // After a transfer for `Shutdown` or `Reach`, some lease holders must first reconnect or find the
+        // leader again.
         let least = match reason {
             LeaderReason::Shutdown | LeaderReason::Reach => self.election_timeout(),
             _ => self.options.raft.heartbeat_interval,
@@ -257,7 +258,7 @@ impl Replica {
         self.leases.handover.expect(from, term, least);
     }
 
-    /// Reviews and reports, if it is time. A leader may then hand over.
+    /// Runs a review if one is due, and sends the result to the peers. A leader may then transfer leadership.
     pub(super) fn advance_failover(&mut self, effects: &mut Effects) {
         let now = self.now.monotonic;
         if self.review_due().is_none_or(|due| now < due) {
@@ -333,7 +334,7 @@ impl Replica {
             self.raft.transfer_target().filter(|it| self.shares_level_four(*it))
         {
             let reason = reason.readable_by(self.failover.survey.of(to));
-            // Raft's order to campaign follows this message.
+            // This message is sent before the Raft message that makes the target campaign.
             effects.push(Effect::Send(to, Message::Transfer { term, reason }));
             let until = now + self.election_timeout() * 2;
             self.leases.handover.begin(to, term, until);

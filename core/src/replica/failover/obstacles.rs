@@ -7,11 +7,12 @@ use crate::identity::MemberId;
 use crate::raft::Configuration;
 use crate::time::{Duration, WallTime};
 
-/// Members notice a change at different moments, so their reports may disagree for so many reviews.
+/// An obstacle is reported after this many reviews, because members notice a change at different moments.
 const REVIEWS: u32 = 4;
-/// A leader that can resign has done so by then.
+/// The minimum commit stall that is reported. A leader that can resign has done so by then.
 const COMMIT_WAIT_MIN: Duration = Duration::from_secs(3);
-/// Within this time, a client that repeats its large write makes the connection time out again.
+/// How long a link counts as blocked after a timeout. A client that retries its large write causes the next
+/// timeout within this time.
 const BLOCKED_FOR: Duration = Duration::from_secs(15);
 
 /// Something that keeps writes from completing, although the members concerned are running.
@@ -26,7 +27,7 @@ pub enum Obstacle {
     NoLeader(MemberId),
     /// These two cannot reach each other.
     LinkDown(MemberId, MemberId),
-    /// Only the small messages of the first member reach the second one, which alone knows that.
+    /// Only small messages get from the first member to the second. Only the second member can detect this.
     LinkBlocked(MemberId, MemberId),
 }
 
@@ -108,7 +109,8 @@ impl Obstacles {
         self.records.is_empty()
     }
 
-    /// The most serious one comes first. A stalled member has already waited before it says so.
+    /// The obstacles that have lasted long enough, most serious first. A stall counts at once, because the
+    /// member has already waited before reporting it.
     pub(super) fn lasting(&self) -> impl Iterator<Item = Obstacle> {
         let all = self.records.iter().map(|(obstacle, record)| (*obstacle, record.reviews));
         all.filter(|(it, reviews)| *reviews >= REVIEWS || matches!(it, Obstacle::Stalled(_)))

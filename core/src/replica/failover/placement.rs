@@ -23,7 +23,7 @@ use crate::time::Duration;
 
 /// A voter is much closer if it saves half of the round trip, and at least this.
 const SAVING_MIN: Duration = Duration::from_millis(10);
-/// After so many reviews, a move no longer slows down the next one. By default that is 20 minutes.
+/// After this many reviews, a transfer no longer adds to the back-off. By default that is 20 minutes.
 const MEMORY: u64 = 2_400;
 
 /// A voter and its report.
@@ -151,8 +151,8 @@ fn advantage(
     (far.saturating_sub(near) >= near.max(SAVING_MIN)).then_some(LeaderReason::Distance)
 }
 
-/// Why the leader leads, and how long it waits before it hands over. Every member counts the moves
-/// that it sees, so the back-off outlasts the leaders.
+/// Why the leader leads, and how long it waits before a transfer. Every member counts the transfers that it
+/// sees, so the back-off survives leader changes.
 #[derive(Debug, Default)]
 pub(super) struct Placement {
     reviews: u64,
@@ -208,7 +208,7 @@ impl Placement {
         let (_, reason) = wanted?;
         let before = before.filter(|it| (it.0, it.1) == (term, reason));
         let since = before.map_or(self.reviews, |it| it.2);
-        // Clients wait for the first three, so their back-off ends sooner.
+        // The first three reasons block clients, so their back-off has a lower cap.
         let (reviews, doublings_max): (u64, u32) = match reason {
             LeaderReason::NoCommits | LeaderReason::Reach | LeaderReason::DiskSpace => (3, 4),
             LeaderReason::Priority => (10, 7),

@@ -7,9 +7,9 @@ use super::condition::{Condition, Link};
 use crate::identity::MemberId;
 use crate::time::{Duration, Instant};
 
-/// More than a cluster has members.
+/// The most links in a report. It exceeds any realistic cluster size.
 const LINKS_MAX: usize = 64;
-/// A round trip is the shortest of so many samples: those of 15 election timeouts.
+/// The round-trip time is the minimum of this many samples, which span 15 election timeouts.
 const SAMPLES: usize = 30;
 /// A member that starts has connected to all its peers after this time.
 const STEADY_AFTER: Duration = Duration::from_secs(3);
@@ -31,7 +31,7 @@ impl Peer {
     }
 }
 
-/// Has connected peers only.
+/// The newest report of each connected peer.
 #[derive(Debug, Default)]
 pub(super) struct Survey {
     peers: BTreeMap<MemberId, Peer>,

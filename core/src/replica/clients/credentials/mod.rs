@@ -1,20 +1,20 @@
-//! Passwords on their way to and from the driver, which alone has the time to hash them.
+//! Schedules password hashing and verification as jobs of the driver, and caches the results.
 //!
-//! bcrypt takes tens of milliseconds on purpose, so it is a job, and what it found is remembered:
-//! a digest of the stored hash and the password under a secret that this start of the member drew.
-//! A digest cannot be turned back into a password, and since it covers the stored hash, it
-//! never matches again once the user's password was changed or the user removed.
+//! bcrypt deliberately takes tens of milliseconds, so it runs as a job. The cache holds digests of the stored
+//! hash and the password, keyed with a secret that each incarnation generates. A digest does not reveal the
+//! password. It covers the stored hash, so it stops matching once the password is changed or the user is
+//! removed.
 //!
-//! Who has shown a password once, or has just set it, is known at once from then on. Who logs in
-//! for the first time waits for his turn among all who guess: see `queue`.
+//! A password that was recently verified or set is accepted at once. A first login has to queue with all
+//! other attempts, including guesses: see `queue`.
 //!
-//! **A refusal does not tell who exists.** The password of a user that there is none of is held
-//! against somebody else's hash, in the same queue, and refused whatever comes of it.
+//! **A refusal does not reveal which users exist.** The password of an unknown user is checked against
+//! another user's hash, in the same queue, and is refused whatever the result.
 //!
 //! # Invariants
-//! - At most [`limits::PASSWORD_JOBS_MAX`] jobs are under way; the rest waits here, where its order
-//!   can still change.
-//! - A request waits for at most one job, and is told of its outcome once.
+//! - At most [`limits::PASSWORD_JOBS_MAX`] jobs are running. The rest wait here, where they can still be
+//!   reordered.
+//! - A request waits for at most one job, and gets its outcome once.
 
 mod queue;
 
@@ -33,19 +33,19 @@ use crate::store::command::Body;
 use crate::store::v2::auth::PasswordHash;
 use crate::time::Instant;
 
-/// Changes of users that wait for the hashes of their passwords.
+/// The most user changes that may wait for a password hash.
 const CHANGES_MAX: usize = 64;
-/// Requests that wait for one job.
+/// The most requests that may wait for one job.
 const WAITERS_MAX: usize = 1_024;
-/// Right passwords that are remembered.
+/// The size of the cache of correct passwords.
 const VERIFIED_MAX: usize = 4_096;
-/// Wrong passwords that are remembered: enough for clients that have not heard of a change.
+/// The size of the cache of wrong passwords: enough for clients that still use an old password.
 const REFUSED_MAX: usize = 64;
 const SECRET_BYTES: usize = 32;
 
 type Digest = [u8; 32];
 
-/// What makes digests useless to whoever does not know it. It is never printed.
+/// The key of the digests, without which they cannot be used to test guesses. `Debug` redacts it.
 struct Secret(Bytes);
 
 impl core::fmt::Debug for Secret {
@@ -61,14 +61,14 @@ struct Waiter {
     deadline: Instant,
 }
 
-/// Somebody's word that he is a user.
+/// A login attempt.
 #[derive(Debug)]
 pub(crate) struct Login {
     pub(crate) user: Bytes,
     pub(crate) password: Password,
     /// Whether there is such a user.
     pub(crate) exists: bool,
-    /// The hash of his password; of somebody else's if he does not exist.
+    /// The user's password hash, or another user's if this user does not exist.
     pub(crate) hash: PasswordHash,
     pub(crate) asker: Asker,
 }
@@ -77,7 +77,7 @@ pub(crate) struct Login {
 #[derive(Debug)]
 pub(crate) struct Unhashed {
     pub(crate) body: Body,
-    /// On whose behalf, as a command has it.
+    /// The caller, encoded as in a command.
     pub(crate) user: Bytes,
 }
 
@@ -98,33 +98,34 @@ enum Task {
 /// What is known of a password.
 #[derive(Debug)]
 pub(crate) enum Verdict {
-    /// It is right, or wrong.
+    /// The cache shows whether the password is correct.
     Known(bool),
-    /// The request waits. These others, or it itself, do no more: there are too many.
+    /// The check is queued. The listed requests, which may include this one, must be refused for lack of
+    /// room.
     Waits(Vec<RequestId>),
 }
 
-/// What follows from a job's end.
+/// What the caller has to do after a job has finished.
 #[derive(Debug)]
 pub(crate) enum Finished {
     /// Nothing.
     Nothing,
     /// The requests that waited for a password's check.
     Verified {
-        /// Who wait.
+        /// The waiting requests.
         requests: Vec<RequestId>,
-        /// Whether it has the hash.
+        /// Whether the user exists and the password matches.
         right: bool,
-        /// Whose it was said to be.
+        /// The user name that the client sent.
         user: Bytes,
-        /// What it was held against.
+        /// The hash that the password was checked against.
         hash: PasswordHash,
     },
     /// A change is complete and may be proposed.
     Hashed(RequestId, Unhashed),
 }
 
-/// The jobs, and what earlier ones have found.
+/// The password jobs, and the cached results of earlier ones.
 #[derive(Debug, Default)]
 pub(crate) struct Credentials {
     secret: Option<Secret>,
@@ -136,8 +137,8 @@ pub(crate) struct Credentials {
 }
 
 impl Credentials {
-    /// Whether this is the password of the user with that hash. Behind it, as behind everything
-    /// that adds or ends something here, [`Self::next_job`] tells what to do.
+    /// Checks a password against the cache, or queues its verification. Call [`Self::next_job`] afterwards,
+    /// as after every method that adds or finishes work.
     pub(crate) fn verify(
         &mut self,
         request: RequestId,
@@ -169,7 +170,7 @@ impl Credentials {
         Verdict::Waits(late.into_iter().chain(displaced.map(|waiter| waiter.request)).collect())
     }
 
-    /// Has the password of a change hashed. False if too many wait already.
+    /// Queues the hashing of a new password. Returns false if the queue is full.
     pub(crate) fn hash(
         &mut self,
         request: RequestId,
@@ -185,15 +186,15 @@ impl Credentials {
         has_room
     }
 
-    /// The next job for the driver, while it has hands free. Changes come first: while users count
-    /// only an administrator asks for them.
+    /// The next job to start, if fewer than the limit are running. Changes come before logins, because only
+    /// an administrator can request them while auth is enabled.
     pub(crate) fn next_job(&mut self, ids: &mut Jobs) -> Option<(JobId, Job)> {
         let waits = !self.logins.is_empty() || !self.changes.is_empty();
         if !waits || self.tasks.len() >= limits::PASSWORD_JOBS_MAX {
             return None;
         }
         let Some(secret) = &self.secret else {
-            // Nothing else is begun before it, so that whatever is found can be remembered.
+            // The secret is generated before any other job starts, so that every result can be cached.
             let begins = self.tasks.is_empty();
             return begins.then(|| self.begin(ids, Task::Secret, Job::Secret(SECRET_BYTES)));
         };
@@ -214,7 +215,7 @@ impl Credentials {
         (id, job)
     }
 
-    /// Who waits for a check that is under way.
+    /// The waiters of the running check with this digest.
     fn waiters_of(&mut self, wanted: &Digest) -> Option<&mut Vec<Waiter>> {
         self.tasks.values_mut().find_map(|task| match task {
             Task::Verify(check) if check.digest.as_ref() == Some(wanted) => {
@@ -243,14 +244,14 @@ impl Credentials {
                 Finished::Verified { requests, right, user, hash }
             }
             (Some(Task::Hash(hashing)), JobResult::Hashed(hash)) => self.hashed(hashing, hash),
-            // The driver answers what was not asked.
+            // The job is unknown, or the result is of the wrong kind.
             _ => Finished::Nothing,
         }
     }
 
     fn hashed(&mut self, hashing: Hashing, hash: PasswordHash) -> Finished {
         let Hashing { mut unhashed, password, waiter } = hashing;
-        // Nobody waits for it any more.
+        // The request was cancelled or has timed out.
         let Some(waiter) = waiter else { return Finished::Nothing };
         if let (Some(secret), Some(user)) = (&self.secret, user_of(&unhashed.body)) {
             let user = Bytes::copy_from_slice(user.as_bytes());
@@ -264,8 +265,8 @@ impl Credentials {
         Finished::Hashed(waiter.request, unhashed)
     }
 
-    /// Sixteen letters that nobody can guess, others for each number; none before there is a secret to
-    /// make them of.
+    /// Derives the sixteen unpredictable letters of a token from its login number. `None` until the secret is
+    /// generated.
     pub(crate) fn letters(&self, number: u64) -> Option<String> {
         const LETTERS: &[u8; 52] = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
         let mut hasher = Sha256::new();
@@ -289,7 +290,7 @@ impl Credentials {
         self.take(|waiter| waiter.deadline <= now)
     }
 
-    /// Takes all of them, for a member that goes.
+    /// Takes all waiting requests, at shutdown.
     pub(crate) fn drain(&mut self) -> Vec<RequestId> {
         self.take(|_| true)
     }
@@ -336,7 +337,7 @@ fn user_of(body: &Body) -> Option<&str> {
     }
 }
 
-/// Adds a request to those that wait for a check. It comes back if they are too many.
+/// Adds a request to the waiters of a check. Returns the request if there are too many.
 fn join(waiters: &mut Vec<Waiter>, waiter: Waiter) -> Option<RequestId> {
     if waiters.len() >= WAITERS_MAX {
         return Some(waiter.request);

@@ -1,19 +1,19 @@
-//! Checks of passwords that wait for the driver, and whose turn it is.
+//! The fair queue of password checks that wait for the driver.
 //!
-//! A check takes tens of milliseconds, and anybody may ask for one. Whoever guesses passwords must
-//! not lock out who knows one, though both look alike: a name and a password, perhaps from one
-//! machine, perhaps each over a new connection. So there are turns:
+//! A check takes tens of milliseconds, and any client can request one. A client that guesses passwords must
+//! not lock out a legitimate user, although the two look alike: they may share a host, and may use a new
+//! connection for each attempt. The order is therefore:
 //!
-//! 1. Users take turns. A crowd that asks for one of them does not delay the others.
-//! 2. For one user, the connection comes first that owes least: for each password that it got
-//!    wrong in a row, and for each check that it waits for.
-//! 3. Among equals who came last comes first. A guesser who waits for his answers has come before
-//!    his victim, however many of them there are; who waits alone waits for nobody.
+//! - Users are served round-robin, so a flood of attempts for one user does not delay the others.
+//! - For one user, the connection with the lowest penalty goes first. The penalty is its number of
+//!   consecutive wrong passwords plus its number of queued checks.
+//! - With equal penalties, the newest check goes first, so a legitimate login overtakes any backlog of
+//!   guesses.
 //!
-//! When there is no room, the one leaves who would come last of the longest row.
+//! When the queue is full, the last check of the longest row (one user's checks) is evicted.
 //!
 //! # Invariants
-//! - At most [`WAITING_MAX`] checks wait; a user's row is never empty.
+//! - At most [`WAITING_MAX`] checks wait, and no row is empty.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -25,39 +25,39 @@ use super::{Digest, Waiter};
 use crate::replica::{Asker, Password};
 use crate::store::v2::auth::PasswordHash;
 
-/// Checks that wait for their turn.
+/// The most checks that may wait.
 pub(super) const WAITING_MAX: usize = 256;
 
-/// A password that is to be held against a stored hash.
+/// A password to verify against a stored hash.
 #[derive(Debug)]
 pub(super) struct Check {
     pub(super) user: Bytes,
-    /// Whether there is such a user; the hash is somebody else's if not.
+    /// Whether the user exists. If not, `hash` belongs to another user.
     pub(super) exists: bool,
     pub(super) hash: PasswordHash,
     pub(super) password: Password,
-    /// What the outcome is remembered under; none before there is a secret to make it with.
+    /// The cache key for the result. `None` until the secret is generated.
     pub(super) digest: Option<Digest>,
     pub(super) waiters: Vec<Waiter>,
 }
 
-/// What is owed, and how late it came: the least is next.
+/// The connection's penalty, then the order of arrival, reversed. The lowest rank goes first.
 type Rank = (u32, Reverse<u64>);
 
 #[derive(Debug, Default)]
 struct Row {
-    /// Counts turns: which was this user's last one since the row began.
+    /// The value of `Queue::turns` when this row was last served, or zero.
     served: u64,
     checks: BTreeMap<Rank, (u64, Check)>,
 }
 
 impl Row {
-    /// The row with the least comes next.
+    /// The scheduling key: the row with the lowest is served next.
     fn turn(&self) -> (u64, Option<Rank>) {
         (self.served, self.checks.first_key_value().map(|(rank, _)| *rank))
     }
 
-    /// The row with the most gives somebody up first.
+    /// The eviction key: the row with the highest loses a check first.
     fn length(&self) -> (usize, Option<Rank>) {
         (self.checks.len(), self.checks.last_key_value().map(|(rank, _)| *rank))
     }
@@ -80,12 +80,12 @@ impl Queue {
         self.rows.values().flat_map(|row| row.checks.values())
     }
 
-    /// All who wait.
+    /// The waiters of all queued checks.
     pub(super) fn waiters(&self) -> impl Iterator<Item = &Waiter> {
         self.checks().flat_map(|(_, check)| &check.waiters)
     }
 
-    /// Adds a check; the one comes back that there is no room for, if it is one too many.
+    /// Adds a check. Returns the evicted check if the queue was full.
     pub(super) fn push(&mut self, check: Check, asker: Asker) -> Option<Check> {
         let own = self.checks().filter(|(connection, _)| *connection == asker.connection).count();
         let owed = asker.wrong.saturating_add(u32::try_from(own).unwrap_or(u32::MAX));
@@ -112,7 +112,7 @@ impl Queue {
         })
     }
 
-    /// Takes out the check of that digest: who asks the same joins it, and it is put in again.
+    /// Removes the check with this digest, so that an identical login can join it and queue it again.
     pub(super) fn remove(&mut self, user: &Bytes, digest: &Digest) -> Option<Check> {
         let same = |(_, check): &(u64, Check)| check.digest.as_ref() == Some(digest);
         let rank = *self.rows.get(user)?.checks.iter().find(|(_, waiting)| same(waiting))?.0;
@@ -132,7 +132,7 @@ impl Queue {
         taken.map(|(_, (_, check))| check)
     }
 
-    /// Takes the waiters that are `wanted`. A check that nobody waits for any more is not made.
+    /// Takes the waiters that are `wanted`, and drops the checks that have none left.
     pub(super) fn take_waiters(&mut self, mut wanted: impl FnMut(&Waiter) -> bool) -> Vec<Waiter> {
         let mut taken = Vec::new();
         self.rows.retain(|_, row| {
