@@ -191,6 +191,11 @@ fn catch_up_after_restart(cluster: &mut Cluster) {
     cluster.wait(|it| it.leader().is_some());
     publish(cluster, OLDER[1]);
     outgrow_log(cluster);
+    // The leader cuts its log only if that grows faster than its state.
+    for _ in 0..300 {
+        let request = Request::Publish { name: "m".repeat(10_000), client_urls: Vec::new() };
+        assert!(cluster.call(OLDER[1], request).outcome.is_ok());
+    }
     catch_up(cluster);
 }
 
