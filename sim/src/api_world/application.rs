@@ -262,18 +262,19 @@ impl Checker {
     }
 }
 
-/// What a command of `Lock` or `Election` changes: one key, if that has a certain create revision.
+/// What a command of `Lock` or `Election` changes: one key, if that has a certain revision.
 fn contest_write(write: &Write, store: &Store) -> Option<proto::RequestOpKind> {
     let first = match write {
         Write::DeleteRange(delete) => Some(Op::DeleteRange(delete.clone())),
         Write::Txn(txn) => {
             let holds = |compare: &Compare| {
-                let (Interval::Key(key), CompareTarget::Create(given)) =
-                    (&compare.interval, &compare.target)
-                else {
-                    return false;
-                };
-                store.newest().keys.get(key).map_or(0, |kv| kv.create_revision) == *given
+                let Interval::Key(key) = &compare.interval else { return false };
+                let kv = store.newest().keys.get(key);
+                match compare.target {
+                    CompareTarget::Create(given) => kv.map_or(0, |it| it.create_revision) == given,
+                    CompareTarget::Mod(given) => kv.map_or(0, |it| it.mod_revision) == given,
+                    _ => false,
+                }
             };
             txn.success.first().filter(|_| txn.compares.iter().all(holds)).cloned()
         }

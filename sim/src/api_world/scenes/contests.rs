@@ -127,10 +127,12 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// A contender that gives up takes its key with it, and a lease that was granted for it.
+    /// A contender that gives up deletes its key, unless another call has written that since.
+    /// It also revokes a lease that was granted for it.
     fn leave(&mut self, contest: &mut Contest) -> Verdict {
         let contender = contest.waiting.remove(self.world.chance.index(contest.waiting.len()));
-        if self.is_queued(&contender) {
+        let is_unchanged = self.queue().contains(&contender.entered);
+        if is_unchanged || contender.has_own_lease && self.is_queued(&contender) {
             contest.keys.remove(&contender.entered.key);
         }
         self.cancel_call(contender.token);
