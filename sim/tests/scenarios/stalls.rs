@@ -156,19 +156,6 @@ fn a_watch_moves_and_first_learns_a_revision_that_is_not_compacted() {
 }
 
 #[test]
-fn a_watch_without_a_start_revision_does_not_begin_at_a_stale_one() {
-    let (mut s, [leader, lonely, _]) = three();
-    let mut client = s.go_client(&[lonely, leader]);
-    s.isolate(lonely);
-    s.wait(seconds(5));
-    let revision = s.put(leader, "key", "");
-    s.go_call(&mut client, WATCH, &watch(0), FOREVER);
-    s.drive(&mut client, seconds(1));
-    let heard = responses(&client.calls[0]).map(|it| it.header.unwrap_or_default().revision);
-    assert_eq!(Vec::from_iter(heard), [revision]);
-}
-
-#[test]
 fn a_keep_alive_leaves_a_member_that_is_cut_off_but_not_a_hung_one() {
     for (fault, attempts) in FAULTS.into_iter().zip([2, 1]) {
         let (mut s, [leader, sick, _]) = three();

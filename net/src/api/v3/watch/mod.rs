@@ -100,8 +100,6 @@ struct Watches {
     preparation: Preparation,
     /// When the stream ends, if the member is still cut off then.
     leaves_at: Option<Instant>,
-    /// A request got no response, so the stream ends then even if the member has recovered.
-    must_leave: bool,
     /// The compact revision when the stream began.
     compacted: i64,
 }
@@ -134,7 +132,6 @@ pub(super) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun 
     let leaves = stream.is_redirectable() && view.replica.is_cut_off();
     let mut watches = Watches {
         leaves_at: leaves.then(|| view.now.monotonic + CUT_OFF_STAY),
-        must_leave: false,
         compacted: view.replica.state().v3().compact_revision(),
         stream,
         credential: rights::credential(format, &request.headers, view),
@@ -292,9 +289,8 @@ impl Exchange for Watches {
             return self.stream.end(Err(status), view);
         }
         let now = view.now.monotonic;
-        let leaves = self.must_leave || view.replica.is_cut_off();
-        if self.leaves_at.take_if(|at| *at <= now).is_some() && leaves {
-            if self.has_said_all() || !view.replica.is_cut_off() {
+        if self.leaves_at.take_if(|at| *at <= now).is_some() && view.replica.is_cut_off() {
+            if self.has_said_all() {
                 return self.stream.send_away(view);
             }
             self.leaves_at = Some(now + CUT_OFF_STAY);
@@ -405,12 +401,6 @@ impl Watches {
         let is_taken = |id| id == NO_WATCH || (id != ANY_ID && self.cursors.contains_key(&id));
         if is_taken(request.watch_id) {
             return refused(self, reasons::DUPLICATE);
-        }
-        if request.start_revision == 0 && self.leaves_at.is_some() && view.replica.is_cut_off() {
-            // The client would resume at this member's stale revision. Without a response, it
-            // repeats the request on its next stream.
-            self.must_leave = true;
-            return Outcome::Wait;
         }
         let id = if request.watch_id == ANY_ID { self.free_id() } else { request.watch_id };
         let cursor = Cursor::new(interval.clone(), options, request.start_revision);
