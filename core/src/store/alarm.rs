@@ -1,4 +1,4 @@
-//! Alarms: what keeps a cluster from taking writes until somebody says that it is over.
+//! Alarms. An active alarm makes the cluster reject v3 writes until it is disarmed.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -7,30 +7,30 @@ use super::{hash, v3};
 use crate::identity::MemberId;
 use crate::limits;
 
-/// What is wrong.
+/// The type of an alarm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
-    /// A member has used up its quota: nothing may grow.
+    /// A member has used up its quota. v3 puts and lease grants are rejected.
     NoSpace,
-    /// Members hold different things: nothing may change.
+    /// The members' states differ. All v3 writes, lease grants and revocations are rejected.
     Corrupt,
 }
 
-/// A member's alarm. Any member id is taken.
+/// An alarm for one member. The ID need not be that of an actual member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Alarm {
-    /// What is wrong.
+    /// The type of the alarm.
     pub kind: Kind,
-    /// With whom.
+    /// The member that the alarm is about.
     pub member: MemberId,
 }
 
-/// A change of the alarms. Both may find that nothing is to be done.
+/// A change of the active alarms. Both kinds are idempotent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// It is raised.
+    /// Activates the alarm.
     Raise(Alarm),
-    /// It is over.
+    /// Deactivates the alarm.
     Disarm(Alarm),
 }
 
@@ -39,7 +39,8 @@ pub enum Change {
 pub struct Alarms(pub(super) BTreeSet<Alarm>);
 
 impl Alarms {
-    /// Changes them: the alarm that was raised, or was over.
+    /// Applies a change and returns the affected alarm. The result is empty if there is no room for a new
+    /// alarm, or if the alarm to disarm was not active.
     pub(super) fn change(&mut self, change: Change) -> Vec<Alarm> {
         match change {
             Change::Raise(alarm) => {
@@ -54,7 +55,7 @@ impl Alarms {
         }
     }
 
-    /// All of them.
+    /// All active alarms.
     pub fn iter(&self) -> impl Iterator<Item = Alarm> + '_ {
         self.0.iter().copied()
     }
@@ -65,7 +66,7 @@ impl Alarms {
         self.iter().any(|alarm| alarm.kind == kind)
     }
 
-    /// What keeps a v3 write from being carried out. That members differ outweighs that one is full.
+    /// The alarm that rejects a v3 write, if any. `Corrupt` takes precedence over `NoSpace`.
     pub(super) fn against(&self, write: &v3::Write) -> Option<Kind> {
         if self.0.is_empty() {
             None
@@ -76,7 +77,8 @@ impl Alarms {
         }
     }
 
-    /// What keeps a lease from being granted, or revoked. The latter frees space.
+    /// The alarm that rejects a lease grant or revocation, if any. `NoSpace` allows a revocation, because it
+    /// frees space.
     pub(super) fn against_lease(&self, is_granted: bool) -> Option<Kind> {
         match (self.has(Kind::Corrupt), is_granted && self.has(Kind::NoSpace)) {
             (true, _) => Some(Kind::Corrupt),
@@ -85,7 +87,7 @@ impl Alarms {
         }
     }
 
-    /// Zero while there are none.
+    /// The alarms' part of the state hash. Zero if no alarm is active.
     pub(super) fn hash(&self) -> u64 {
         let alarms = self.iter().map(|Alarm { kind, member }| hash::of_pair(kind as u64, member.0));
         alarms.fold(0, u64::wrapping_add)
@@ -96,8 +98,8 @@ impl Alarms {
 mod tests {
     use super::*;
 
-    /// Any member id is taken, and there are 2^64 of them: whoever raised one after the other filled
-    /// the memory of all members.
+    /// Any member ID is accepted, so without a limit a client could fill the memory of all members with
+    /// alarms.
     #[test]
     fn alarms_are_bounded_by_kind() {
         let mut alarms = Alarms::default();

@@ -30,7 +30,8 @@ const AUTHORS_KEY: &[u8] = b"authors";
 pub(super) const BACKUP_KEY: &[u8] = b"backup";
 const LEVEL_KEY: &[u8] = b"level";
 const TIMES_PREFIX: &[u8] = b"times";
-/// A value ends once it is this long. With its last revision and its key it still fits one page.
+/// A `times` value is flushed once it reaches this length. The margin keeps it within one page, including its
+/// key and the revision that crossed the limit.
 const TIMES_BYTES: usize = PAGE_BYTES - 128;
 const NANOSECONDS_PER_MILLISECOND: i64 = 1_000_000;
 
@@ -67,7 +68,8 @@ impl Writer {
         if is_backed_up {
             tree.push(pages, BACKUP_KEY, 1, |out| out.put_byte(1));
         }
-        // Such a cluster has given up its way back to older versions, so a restore need not keep one.
+        // The source cluster has already given up downgrades to older versions, so a restored cluster can
+        // start at the same level.
         if level > Level::AUTOMATIC {
             tree.push(pages, LEVEL_KEY, 1, |out| out.put_byte(level.number()));
         }
@@ -124,7 +126,8 @@ impl Authorships {
         if key == AUTHORS_KEY {
             self.authors = Authors::read(&mut value).map_err(|error| error.rule)?;
         } else if key == LEVEL_KEY {
-            // A snapshot is also the way back from a later version.
+            // Cap the level instead of failing: restoring a snapshot is how one downgrades from a later
+            // version.
             let number = value.u8().map_err(|error| error.rule)?.min(Level::CURRENT.number());
             self.level = Level::of_number(number.into()).unwrap_or_default();
         } else if let Some(first) = key.strip_prefix(TIMES_PREFIX) {

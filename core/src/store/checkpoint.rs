@@ -1,18 +1,20 @@
-//! The state as a file: what a member starts from, and what a follower is sent.
+//! The format of a checkpoint (a Raft snapshot). A member loads one at startup, and a leader sends one to a
+//! follower that is too far behind.
 //!
 //! ```text
 //! chunk    length (4)  CRC-32C (4)  payload: kind (1), content
 //! file     header | v3 users | leases ... | v3 keys ... | v2 items ... | trailer
 //! ```
 //!
-//! The *header* says which state it is: the entry behind which it stands, the membership, the v3
-//! revision. Chunks of about a MiB follow: the v3 store key by key (its revision is pinned, so it
-//! may go on changing), then the v2 store (which keeps what it changes until it is written). The
-//! *trailer* counts what came before and has the state's hash, which the loader computes anew from
-//! what it has read: a checkpoint is either the state that was written, or refused.
+//! The *header* identifies the state: its last applied entry, the membership and the v3 revision. Chunks of
+//! about 1 MiB follow, first for the v3 store and then for the v2 store. Both stores accept writes meanwhile:
+//! the v3 revision is pinned, and v2 retains old versions of nodes until they are written. The *trailer*
+//! holds the numbers of chunks and keys, and the state's hash. The loader recomputes the hash, and rejects
+//! the checkpoint if it differs.
 //!
-//! **The invariant**: what is written can be read. A chunk's size is looked at behind every item,
-//! so that it exceeds what is wanted by one item at most; `limits` says how large that may be.
+//! **Invariant**: the writer never produces a chunk that is too large for the loader. It checks the size
+//! after every item, so a chunk exceeds the target size by at most one item. `limits` bounds the size of an
+//! item.
 
 mod chunk_search;
 mod loading;
@@ -38,10 +40,10 @@ use crate::limits::{CHECKPOINT_CHUNK_BYTES, CHECKPOINT_CHUNK_BYTES_MAX, SLICE_KE
 use crate::plant::Bug;
 use crate::raft::{Entry, Position};
 
-/// What a checkpoint begins with, behind its first chunk's front: the last byte is the version.
+/// The start of the header chunk's content. It is followed by one byte with the format version.
 const MAGIC: &[u8; 7] = b"quorra\0";
 
-/// What past v2 events may take of a checkpoint where space is short, in bytes of values.
+/// The limit on the value bytes of v2's event history in a checkpoint that is written when space is low.
 const SMALL_HISTORY_BYTES: usize = 1 << 20;
 
 /// Length and checksum in front of a chunk's payload.
@@ -52,16 +54,16 @@ mod kind {
     pub(super) const V3: u8 = 2;
     pub(super) const V2: u8 = 3;
     pub(super) const TRAILER: u8 = 4;
-    /// v3 keys behind the rest of the last one before.
+    /// Like `V3`, but starts with the remaining versions of the previous chunk's last key.
     pub(super) const V3_REST: u8 = 5;
-    /// v3's leases, before the first key. There are none without them.
+    /// v3 leases, before the first key. Absent if there are none.
     pub(super) const LEASES: u8 = 6;
-    /// Up to which revision v3's past is gone, behind the header. Nearly always as far as it was
-    /// compacted: then it is not told.
+    /// The revision up to which v3 history has been physically removed, after the header. Absent in the usual
+    /// case that it equals the compacted revision.
     pub(super) const SWEPT: u8 = 7;
-    /// v3's users and roles, behind the header. There were no changes of them without it.
+    /// v3 users and roles, after the header. Absent if they were never changed.
     pub(super) const V3_AUTH: u8 = 8;
-    /// Who has changed something in the v3 store, behind that.
+    /// The names of the users who have written to the v3 store, after `V3_AUTH`.
     pub(super) const AUTHORS: u8 = 9;
     /// The limits of clients, before the leases. Absent if there are none.
     pub(super) const CLIENT_LIMITS: u8 = 26;
@@ -79,9 +81,9 @@ mod kind {
     pub(super) const IMPORT: u8 = 11;
 }
 
-/// Pulls a checkpoint out of a state that goes on changing.
+/// Produces a checkpoint chunk by chunk, while the state continues to apply entries.
 ///
-/// It must be pulled to its end, or abandoned: until then the state keeps what it needs.
+/// The caller must read it to the end or call `abandon`. Until then the state retains old data for it.
 #[derive(Debug)]
 pub struct Writer {
     stage: Stage,
@@ -98,11 +100,11 @@ pub struct Writer {
     /// See [`Self::add_entries`].
     entries: VecDeque<Entry>,
     v3: v3::Snapshot,
-    /// Of everything but the v3 store, and of the v3 store where it was known at the start.
+    /// The hash of everything but the v3 store, and the v3 store's hash if it was known at the start.
     hashes: (u64, Option<u64>),
-    /// The chunk that is being filled, front included.
+    /// The chunk that is being filled, including room for its length and checksum.
     chunk: Vec<u8>,
-    /// It is closed when it has so many bytes.
+    /// The size at which a chunk is closed.
     chunk_bytes: usize,
     chunks: u64,
 }
@@ -117,15 +119,17 @@ enum Stage {
 }
 
 impl State {
-    /// Begins a checkpoint of the state as it is, which is that after the entry at `at`; none
-    /// while something blocks it, or the past is being let go.
+    /// Begins a checkpoint of the current state, whose last applied entry is `at`. Returns None while the
+    /// state is blocked or a compaction is removing history.
     pub fn begin_checkpoint(&mut self, at: Position) -> Option<Writer> {
         self.begin_checkpoint_with(at, usize::MAX)
     }
 
-    /// The same where space is short. Of the past events that v2 watches may begin in, only the
-    /// newest are in it if their values are large: they may take far more than the state. A watch
-    /// that wants an older one is told, as ever, that the history was cleared.
+    /// Like `begin_checkpoint`, but for use when space is low.
+    ///
+    /// v2's event history can be much larger than the state, so only the newest events are included if their
+    /// values are large. A watch that starts at an older index gets the usual error that the history was
+    /// cleared.
     pub fn begin_small_checkpoint(&mut self, at: Position) -> Option<Writer> {
         self.begin_checkpoint_with(at, SMALL_HISTORY_BYTES)
     }
@@ -202,7 +206,7 @@ impl Writer {
         }
     }
 
-    /// Closes a chunk when it holds this much, in bytes, instead of what `limits` says.
+    /// Overrides the default chunk size, in bytes.
     #[must_use]
     pub fn in_chunks_of(self, chunk_bytes: usize) -> Self {
         Self { chunk_bytes, ..self }
@@ -213,7 +217,7 @@ impl Writer {
         self.entries.extend(entries);
     }
 
-    /// The next bytes; an empty block while a chunk is being filled, `None` behind the last one.
+    /// The next bytes of the file. They are empty while a chunk is still being filled, and `None` at the end.
     pub fn next_chunk(&mut self, state: &mut State) -> Option<Bytes> {
         let is_header = self.chunk.get(FRONT_BYTES) == Some(&kind::HEADER);
         let is_complete = match self.stage {
@@ -333,7 +337,7 @@ impl Writer {
         self.entries.is_empty()
     }
 
-    /// What was written key by key is what the store took it for, where the store knew.
+    /// Asserts that the hash of the written keys equals the store's own hash, if that was known at the start.
     fn check_v3(&self) {
         if let Some(hash) = self.hashes.1 {
             assert!(hash == self.v3.hash(), "a snapshot has the hash of the store it is of");
@@ -365,7 +369,7 @@ impl Writer {
         self.stage == Stage::End
     }
 
-    /// Gives it up; the state need keep nothing for it any more.
+    /// Cancels the checkpoint, so that the state stops retaining data for it.
     pub fn abandon(self, state: &mut State) {
         if self.stage != Stage::End {
             state.end_v3_snapshot();
@@ -380,8 +384,8 @@ fn open_chunk(chunk: &mut Vec<u8>, kind: u8) {
     chunk.put_byte(kind);
 }
 
-/// Makes the checksums of a checkpoint's chunks right again after damage, so that a loader meets
-/// the rules that lie behind them; for the fuzzer. The trailer keeps its counts and its hash.
+/// For the fuzzer: recomputes the chunk checksums of a mutated checkpoint, so that the input reaches the
+/// loader's other checks. The trailer's counts and hash are left as they are.
 #[must_use]
 pub fn reseal(bytes: &[u8]) -> Vec<u8> {
     let (mut out, mut rest) = (Vec::with_capacity(bytes.len()), bytes);

@@ -1,53 +1,53 @@
-//! A cluster on its way back to the release before its own.
+//! The replicated state of a downgrade to the previous minor release.
 //!
-//! The way back is open as long as the cluster speaks as that release would. So while a job is under
-//! way the cluster's version is the job's target, whatever its members run: they can be replaced one by
-//! one. A job lasts until it is cancelled.
+//! Members of the older release can only join while the cluster behaves like that release. So during a
+//! downgrade the cluster version is the target version, whatever the members run, and they can be replaced
+//! one by one. A downgrade lasts until it is canceled.
 
 use alloc::format;
 use alloc::string::String;
 
 use super::hash;
 
-/// Why a job does not begin.
+/// Why a downgrade is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DowngradeError {
     /// The cluster has not decided on a version yet.
     NoVersion,
     /// The target is not the minor release before the cluster's.
     NotBefore,
-    /// There is a job already.
+    /// A downgrade is already in progress.
     UnderWay,
 }
 
-/// A change of the job.
+/// Begins or cancels a downgrade.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Begins one, to this version: `3.6.0`.
+    /// Begins a downgrade to this version, such as `3.6.0`.
     Begin(String),
-    /// Ends it, if there is one.
+    /// Cancels the downgrade, if one is in progress.
     Cancel,
 }
 
-/// The job, if there is one.
+/// The downgrade that is in progress, if any.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Downgrade {
     pub(super) target: Option<String>,
 }
 
 impl Downgrade {
-    /// What the cluster is to become: `3.6.0`.
+    /// The target version, such as `3.6.0`.
     #[must_use]
     pub fn target(&self) -> Option<&str> {
         self.target.as_deref()
     }
 
-    /// Whether a cluster of this version may go back to that one.
+    /// Checks whether a cluster at `version` may begin a downgrade to `target`.
     ///
     /// # Errors
-    /// Why not.
+    /// The reason why it may not.
     pub fn check(&self, version: Option<&str>, target: &str) -> Result<(), DowngradeError> {
-        // The target may be the cluster's own version by now.
+        // Checked first, because the downgrade may already have lowered the cluster version to the target.
         if self.target() == Some(target) {
             return Err(DowngradeError::UnderWay);
         }
@@ -73,14 +73,14 @@ impl Downgrade {
         Ok(())
     }
 
-    /// Zero while there is none.
+    /// The downgrade's part of the state hash. Zero if none is in progress.
     pub(super) fn hash(&self) -> u64 {
         let target = self.target().map(str::as_bytes);
         target.map_or(0, |target| hash::of_pair(hash::of_block(target), 1))
     }
 }
 
-/// The minor release before a version; none if it is the first, or no version.
+/// The minor release before `version`. None if its minor number is zero or cannot be parsed.
 fn before(version: &str) -> Option<String> {
     let (major, rest) = version.split_once('.')?;
     let minor: u64 = rest.split('.').next()?.parse().ok()?;

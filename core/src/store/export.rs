@@ -1,18 +1,18 @@
-//! The state as etcd's file, made while the store goes on changing.
+//! Streams the state as an etcd snapshot file, while the store continues to accept writes.
 //!
-//! What is in it is that of one moment: the history is pinned, and leases, alarms and marks were
-//! copied. The file is made as it is taken, twice: first its pages are only counted, for its first
-//! page says how many there are; then they are written. So whoever reads slowly costs a cursor and
-//! what is open of the tree, however large the store.
+//! The file is a point-in-time view: the history is pinned, and leases, alarms and metadata are copied at the
+//! start. It is generated on demand, in two passes. The first only counts pages, because the meta pages at
+//! the start hold the total. The second writes them. So a slow client costs only a cursor and the tree's open
+//! pages, however large the store is.
 //!
 //! ```text
 //! alarm auth authRoles authUsers cluster key lease members members_removed meta
 //! ```
 //!
-//! These are etcd's buckets. Of the old cluster nothing is told: a restored one has other members.
-//! Behind them stands one of our own, `quorra_v2`, which etcd carries along unread: v2's keys, users and
-//! roles as one stream of bytes, in numbered pieces of a page each. It is empty if they are left out.
-//! Another one, `quorra_history`, holds the time and author of each revision.
+//! These are etcd's buckets. Those that describe the cluster are empty, because a restored cluster has new
+//! members. Two buckets of Quorra's follow, which etcd preserves but ignores. `quorra_v2` holds v2 keys,
+//! users and roles as one byte stream, in numbered pieces of one page each, and is empty if v2 is excluded.
+//! `quorra_history` holds the time and author of each revision.
 
 use alloc::rc::Rc;
 use alloc::vec::Vec;
@@ -34,10 +34,10 @@ use crate::time::Instant;
 
 /// The bucket of the v2 store.
 pub(super) const V2_BUCKET: &str = "quorra_v2";
-/// What a page has room for beside its header, an element, and the piece's number.
+/// The size of a piece of the v2 stream: a page, less its header, one element and the 8-byte key.
 const V2_PIECE_BYTES: usize = PAGE_BYTES - 16 - 16 - 8;
 
-/// All buckets of etcd 3.5 to 3.7 and our own, by their names.
+/// The buckets of etcd 3.5 to 3.7 and Quorra's own, sorted by name.
 const BUCKETS: [&str; 12] = [
     "alarm",
     "auth",
@@ -53,25 +53,25 @@ const BUCKETS: [&str; 12] = [
     V2_BUCKET,
 ];
 
-/// Records that are looked at each time.
+/// The maximum number of records that one call of `take` visits.
 const VISITS_MAX: usize = 500;
-/// Written bytes that are kept for the next time, beside a single large record.
+/// The limit on output that is generated ahead of the reader. One large record may exceed it.
 const AHEAD_BYTES: usize = 64 << 10;
 /// The length of [`Export::checksum`].
 pub const CHECKSUM_BYTES: usize = 32;
 
 type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 
-/// Whose keys and users a file holds.
+/// Which APIs' keys and users a snapshot includes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// Those of v3 alone, as etcd's do.
+    /// Only v3, like a snapshot of etcd.
     V3,
-    /// Those of both APIs.
+    /// Both v2 and v3.
     Both,
 }
 
-/// The file of one moment, taken from its start to its end.
+/// A point-in-time snapshot file, which the caller reads sequentially.
 #[derive(Debug)]
 pub struct Export {
     pin: Pin,
@@ -79,26 +79,25 @@ pub struct Export {
     authors: Rc<Authors>,
     source: authorship::SourceCluster,
     leases: LeaseTable,
-    /// What they take once the store has changed all of its own.
-    /// What is small beside keys and leases: buckets by their names.
+    /// The names and contents of the small buckets, copied at the start.
     others: Vec<(&'static str, Pairs)>,
     pass: Pass,
     /// How many pages there are, once they are counted.
     pages: Option<u64>,
-    /// What was written and not taken.
+    /// Output that was generated but not taken yet.
     ahead: Bytes,
-    /// Of the whole file.
+    /// The number of bytes of the file that have not been taken yet.
     left: u64,
     digest: Sha256,
 }
 
-/// The way through all buckets.
+/// The progress of one pass over all buckets.
 #[derive(Debug)]
 struct Pass {
     pages: Pages,
-    /// Those that are complete, each with the root of its tree.
+    /// The root page of each completed bucket, or None for an empty one.
     roots: Vec<Option<u64>>,
-    /// Of the bucket that comes behind them.
+    /// The tree of the current bucket.
     tree: Tree,
     journal: Journal,
     /// The revision of the last record that was written.
@@ -107,7 +106,7 @@ struct Pass {
     authorships: Option<(Journal, authorship::Writer)>,
     /// The last lease that was written.
     last_lease: Option<LeaseId>,
-    /// How many pieces of the v2 store were written, and what there is of the next.
+    /// The number of v2 pieces written so far. `piece` buffers the next one.
     pieces: u64,
     piece: Vec<u8>,
 }
@@ -130,14 +129,14 @@ impl Pass {
 }
 
 impl Export {
-    /// Of a state as it is now, which is that after the entry at `at`. None for the moment, while
-    /// a store is being tidied: see [`v3::Store::pin`].
+    /// Begins a snapshot of the current state, whose last applied entry is `at`. Returns None while a store
+    /// is busy with cleanup, so try again later: see [`v3::Store::pin`].
     #[must_use]
     pub fn of(state: &State, at: Position, scope: Scope, owner: u64, now: Instant) -> Option<Self> {
         let pin = state.v3().pin(owner, now)?;
         let v2 = match scope {
             Scope::V3 => None,
-            // Like a snapshot of etcd, it then keeps v2 closed where it is restored.
+            // Without v2 data the file is restored like one of etcd's, which keeps the v2 API closed.
             Scope::Both if state.is_v2_closed() && state.v2().is_empty() => None,
             Scope::Both => Some(Dump::of(state.v2())?),
         };
@@ -171,34 +170,35 @@ impl Export {
         })
     }
 
-    /// What keeps its history. It can go on as long as the store [is held](v3::Store::is_held_by) by it.
+    /// The pin that protects the snapshot's history from compaction. The export can continue as long as the
+    /// store [is held](v3::Store::is_held_by) by it.
     #[must_use]
     pub fn pin(&self) -> &Pin {
         &self.pin
     }
 
-    /// Whether so much of the v2 store has changed since that its moment is not known any more; then it
-    /// cannot go on.
+    /// Whether the v2 store has changed so much that it has dropped the old versions which this snapshot
+    /// needs. The export cannot continue then.
     #[must_use]
     pub fn is_overtaken(&self, state: &State) -> bool {
         self.v2.as_ref().is_some_and(|dump| !dump.is_of(state.v2()))
     }
 
-    /// How many bytes of the file are not taken; none while they are being counted.
+    /// The number of bytes that remain to be taken. None during the counting pass.
     #[must_use]
     pub fn left(&self) -> Option<u64> {
         self.pages.map(|_| self.left)
     }
 
-    /// What it takes in memory beside what the store holds anyway, at most.
+    /// An upper bound on the memory that the export uses in addition to the store.
     #[must_use]
     pub fn held_bytes(&self) -> usize {
         let v2 = self.v2.as_ref().map_or(0, Dump::held_bytes);
         self.leases.bytes() + v2 + 2 * AHEAD_BYTES
     }
 
-    /// Takes the next bytes of the file, at most so many; none of them mean that it needs more time,
-    /// or that nothing is left.
+    /// Takes up to `bytes_max` further bytes of the file. An empty result means that the export needs more
+    /// calls to produce them, or that it is complete.
     pub fn take(&mut self, state: &State, bytes_max: usize) -> Bytes {
         assert!(!self.is_overtaken(state), "a file is made of a moment that is known");
         let mut visits = VISITS_MAX;
@@ -219,7 +219,7 @@ impl Export {
                     if ahead.is_empty() { written } else { [&ahead, &written[..]].concat() }.into();
             }
         }
-        // A part that is cut short would be one more message.
+        // Wait for a full block, except at the end: short blocks would need more messages.
         if self.ahead.len() < bytes_max && (self.ahead.len() as u64) < self.left {
             return Bytes::new();
         }
@@ -229,14 +229,14 @@ impl Export {
         taken
     }
 
-    /// SHA-256 of the whole file, which stands behind it.
+    /// The SHA-256 of the whole file, which is appended to a snapshot.
     #[must_use]
     pub fn checksum(&self) -> [u8; CHECKSUM_BYTES] {
         assert!(self.left == 0 && self.pages.is_some(), "a checksum is of the whole file");
         self.digest.clone().finalize().into()
     }
 
-    /// All pages are counted: the file can begin.
+    /// Ends the counting pass, and starts the output with the two meta pages.
     fn begin_writing(&mut self) {
         let pages = self.pass.pages.count();
         self.pages = Some(pages);
@@ -247,8 +247,8 @@ impl Export {
         self.ahead = [bolt::meta(0, root, pages), bolt::meta(1, root, pages)].concat().into();
     }
 
-    /// Goes on with the buckets, as far as `visits` go, or until enough was written. True when all
-    /// are complete, and the root behind them.
+    /// Continues the pass until `visits` is used up or enough output is buffered. Returns true once all
+    /// buckets and the root page are complete.
     fn advance(&mut self, state: &State, visits: &mut usize) -> bool {
         while self.pass.pages.waiting() < AHEAD_BYTES {
             let Some(bucket) = BUCKETS.get(self.pass.roots.len()) else { return true };
@@ -334,7 +334,7 @@ impl Pass {
 
     fn put_leases(&mut self, leases: &LeaseTable, visits: &mut usize) -> bool {
         let Self { pages, tree, .. } = self;
-        // As their names are ordered in the file: negative ones come last.
+        // The keys are big-endian lease IDs, so negative IDs sort last.
         let (positive, negative) = match self.last_lease.unwrap_or(LeaseId(0)) {
             last @ LeaseId(0..) => (last, None),
             last => (LeaseId(i64::MAX), Some(last)),
@@ -360,7 +360,8 @@ impl Pass {
         let Self { pages, tree, pieces, piece, .. } = self;
         while *visits > 0 && pages.waiting() < AHEAD_BYTES {
             let is_complete = dump.read(state.v2(), visits, V2_PIECE_BYTES, piece);
-            // Where a slice ends differs between the passes, and must not show in the pages.
+            // Emit only full pieces, except the last. Slices end at different points in the two passes, which
+            // must still produce the same pages.
             if is_complete || piece.len() == V2_PIECE_BYTES {
                 tree.push(pages, &pieces.to_be_bytes(), piece.len(), |out| out.put_bytes(piece));
                 piece.clear();
@@ -382,7 +383,7 @@ impl Pass {
     }
 }
 
-/// Each alarm is a key of its own.
+/// The `alarm` bucket: each alarm is encoded as a key with an empty value.
 fn alarms(alarms: &alarm::Alarms) -> Pairs {
     let mut pairs: Pairs = alarms
         .iter()
@@ -397,14 +398,14 @@ fn alarms(alarms: &alarm::Alarms) -> Pairs {
     pairs
 }
 
-/// Whether users count, and how often they were changed.
+/// The `auth` bucket: whether authentication is enabled, and the auth revision.
 fn auth(auth: &Auth) -> Pairs {
     let (enabled, revision) = (u8::from(auth.is_enabled()), auth.revision().max(1));
     let revision = (b"authRevision".to_vec(), revision.to_be_bytes().to_vec());
     Vec::from([(b"authEnabled".to_vec(), Vec::from([enabled])), revision])
 }
 
-/// `authpb.User`, by their names.
+/// The `authUsers` bucket: an `authpb.User` for each name.
 fn users(auth: &Auth) -> Pairs {
     let user = |(name, user): (&str, &User)| {
         let mut out = Vec::new();
@@ -421,7 +422,7 @@ fn users(auth: &Auth) -> Pairs {
     auth.users().map(user).collect()
 }
 
-/// `authpb.Role`, by their names.
+/// The `authRoles` bucket: an `authpb.Role` for each name.
 fn roles(auth: &Auth) -> Pairs {
     let role = |(name, permissions): (&str, &[Permission])| {
         let mut out = Vec::new();
@@ -443,8 +444,10 @@ fn roles(auth: &Auth) -> Pairs {
     auth.roles().map(role).collect()
 }
 
-/// How far log and compaction have come. There is no `storageVersion`: etcd 3.6 does not start on a file
-/// that says 3.7, and every release takes one that says nothing.
+/// The `meta` bucket: the applied index and term, and the compaction revisions.
+///
+/// `storageVersion` is omitted, because etcd 3.6 does not start on a file marked 3.7, while every release
+/// accepts an unmarked file.
 fn marks(pin: &Pin, at: Position) -> Pairs {
     let mut pairs = Vec::from([(b"consistent_index".to_vec(), at.index.0.to_be_bytes().to_vec())]);
     let compactions = [
@@ -460,13 +463,13 @@ fn marks(pin: &Pin, at: Position) -> Pairs {
     pairs
 }
 
-/// A text or a message within a message.
+/// Writes a length-delimited protobuf field.
 fn put_text(out: &mut Vec<u8>, field: u8, text: &[u8]) {
     out.put_byte(field << 3 | 2);
     out.put_block(text);
 }
 
-/// A field of a message, which is left out when it is zero.
+/// Writes a protobuf varint field, unless it is zero.
 fn put_field(out: &mut Vec<u8>, field: u8, number: u64) {
     if number != 0 {
         out.put_byte(field << 3);

@@ -20,7 +20,7 @@ const SHRUNK_PART: u64 = 8;
 /// Upper limits of what jemalloc's thread cache holds of one size class.
 const CACHED_MAX: usize = 200;
 const CACHED_BYTES_MAX: usize = 56 << 10;
-/// It holds this many of any small size class.
+/// The thread cache can hold at least this many allocations of any small size class.
 const CACHED_MIN: usize = 20;
 
 /// When a pass is due, and how far it has come.
@@ -71,7 +71,7 @@ impl Passes {
 #[derive(Default)]
 pub(super) struct CacheBypass {
     classes: Vec<usize>,
-    /// Never written to.
+    /// Allocations whose only purpose is to drain the cache. They are never written to.
     taken: Vec<Vec<u8>>,
 }
 

@@ -1,8 +1,7 @@
-//! A fast 64-bit hash of blocks, for comparing members; not against adversaries.
+//! A fast, non-cryptographic 64-bit hash for comparing the states of members.
 //!
-//! Two words at a time, folded by one multiplication of 64 by 64 bits (the idea of wyhash by Wang
-//! Yi). Sums of such hashes, modulo 2^64, do not depend on the order of their terms: that makes
-//! the hash of a whole state cheap to keep.
+//! It folds two words at a time with one 64-by-64-bit multiplication, as in Wang Yi's wyhash. The state hash
+//! is a sum of such hashes modulo 2^64. A sum does not depend on order, so it can be updated incrementally.
 
 const KEYS: [u64; 3] = [0xa076_1d64_78bd_642f, 0xe703_7ed1_a0b4_28db, 0x8ebc_6af0_9c88_c6e3];
 
@@ -12,7 +11,7 @@ pub(crate) fn of_block(block: &[u8]) -> u64 {
     finish(KEYS[2] ^ block.len() as u64, block)
 }
 
-/// The hash of the block that two parts would make.
+/// The hash of the concatenation of `front` and `back`.
 #[inline(always)]
 pub(crate) fn of_joined(front: &[u8], back: &[u8]) -> u64 {
     let (pairs, rest) = front.as_chunks();

@@ -1,7 +1,7 @@
-//! The members: who they are, where they are reached, and how their set may change.
+//! The cluster's members and their URLs, and the rules for membership changes.
 //!
-//! Membership lives in this one place. Changes take effect when their entry is applied, one at a
-//! time (`raft` sees to that); ids that were removed never come back.
+//! This is the only source of the membership. A change takes effect when its entry is applied, and `raft`
+//! allows one change at a time. The ID of a removed member is never reused.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -33,19 +33,20 @@ pub struct Member {
 pub enum Change {
     /// A new member, or a new learner.
     Add(Member),
-    /// Never to come back.
+    /// Removes a member. Its ID can never be used again.
     Remove(MemberId),
     /// New peer URLs.
     Update(MemberId, Vec<String>),
     /// A learner becomes a voter.
     Promote(MemberId),
-    /// A new learner, unless there are so many already. The limit is part of the entry, so that members
-    /// whose flags differ, or have changed since, still apply it alike.
+    /// Adds a learner, unless the cluster already has the given number of learners. The limit is part of the
+    /// entry, so that all members reach the same result even if their flags differ or have changed.
     AddLearner(Member, u64),
 }
 
 impl Change {
-    /// The same change, asked of a member that allows so many learners.
+    /// Attaches the proposing member's learner limit, if the change adds a learner and the limit is not the
+    /// default.
     #[must_use]
     pub fn with_learners_max(self, learners_max: u64) -> Self {
         match self {
@@ -72,7 +73,7 @@ pub enum MembershipError {
     NotLearner,
     /// The learner's log is too far behind.
     LearnerNotReady,
-    /// As many learners as allowed are there.
+    /// The cluster already has the maximum number of learners.
     TooManyLearners,
     /// Too few started members would remain (`--strict-reconfig-check`).
     NotEnoughStarted,
@@ -85,13 +86,13 @@ pub enum MembershipError {
 pub struct Membership {
     /// Fixed when the cluster was formed.
     pub cluster: ClusterId,
-    /// By id.
+    /// The current members, by ID.
     pub members: BTreeMap<MemberId, Member>,
-    /// Ids that can never come back.
+    /// The IDs of removed members, which cannot be reused.
     pub removed: BTreeSet<MemberId>,
 }
 
-/// Learners that a cluster may have at a time, unless a change names another limit (etcd).
+/// The maximum number of learners, as in etcd, unless a change carries another limit.
 pub const LEARNERS_DEFAULT: u64 = 1;
 
 impl Membership {
@@ -168,7 +169,7 @@ impl Membership {
         others.flat_map(|member| &member.peer_urls).any(|url| urls.contains(url))
     }
 
-    /// Who votes and who learns.
+    /// The Raft configuration: the IDs of voters and learners.
     #[must_use]
     pub fn configuration(&self) -> Configuration {
         let ids = |learners: bool| {

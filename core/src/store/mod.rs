@@ -1,10 +1,9 @@
-//! The replicated state: what committed commands have made of it.
+//! The replicated state machine, to which committed commands are applied.
 //!
-//! Two stores that share nothing but the log: [`v2`], a tree of files and directories with one
-//! index, and [`v3`], a flat multi-version map with revisions; beside them the [`membership`] and the
-//! [`alarm`]s.
-//! All of it is a pure function of the sequence of commands; time enters only as the leader's
-//! stamp in a command.
+//! It has two stores that share only the log: [`v2`], a tree of files and directories with one index, and
+//! [`v3`], a flat multi-version map with revisions. It also holds the [`membership`] and the [`alarm`]s. The
+//! state is a pure function of the sequence of commands. Its only source of time is the timestamp ("stamp")
+//! that the leader puts in each command.
 
 pub mod alarm;
 mod authorship;

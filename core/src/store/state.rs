@@ -1,4 +1,4 @@
-//! Everything that commands have made, and the one place where they are applied.
+//! The complete replicated state: both stores and the cluster metadata.
 
 mod application;
 pub(super) mod difference;
@@ -24,13 +24,14 @@ pub(super) use particulars::Particulars;
 /// The replicated state of a member.
 ///
 /// # Invariants
-/// - It is a function of the applied entries: not of reads, slices, or checkpoints taken.
+/// - The state depends only on the applied entries. Reads, checkpoints and the way that work is sliced do not
+///   affect it.
 #[derive(Debug)]
 pub struct State {
     v2: v2::Store,
     v3: v3::Store,
     particulars: Particulars,
-    /// v2 nodes whose time is up until then are being removed.
+    /// While expired v2 nodes are being removed: the cutoff time.
     expiring: Option<WallTime>,
     next_work: u64,
     slice_keys: usize,
@@ -43,19 +44,19 @@ pub struct State {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Witnessed {
     pub(crate) cluster_key: Option<WallTime>,
-    /// The newest one.
+    /// The stamp of the newest client write.
     pub(crate) client_write: Option<WallTime>,
 }
 
 impl State {
-    /// Before the first command. A slice of long work visits `slice_keys` keys.
+    /// Creates an empty state. Each slice of a long operation visits `slice_keys` keys.
     #[must_use]
     pub fn new(slice_keys: usize) -> Self {
         let stores = (v2::Store::new(), v3::Store::new(slice_keys));
         Self::restored(stores, Particulars::default(), slice_keys)
     }
 
-    /// What a checkpoint holds.
+    /// Assembles a state from its parts, such as those loaded from a checkpoint.
     pub(super) fn restored(
         (v2, v3): (v2::Store, v3::Store),
         particulars: Particulars,
@@ -124,7 +125,7 @@ impl State {
         &mut self.particulars
     }
 
-    /// Tells which cluster this is the state of, for a state that begins without a checkpoint.
+    /// Sets the cluster ID of a state that starts without a checkpoint.
     pub fn found_cluster(&mut self, cluster: ClusterId) {
         let known = self.particulars.membership.cluster;
         assert!(
@@ -140,7 +141,7 @@ impl State {
         work
     }
 
-    /// Goes on removing v2 nodes whose time is up.
+    /// Removes one slice of expired v2 nodes.
     fn expire(&mut self) {
         if let Some(cutoff) = self.expiring
             && self.v2.expire(cutoff, self.slice_keys)
@@ -149,7 +150,7 @@ impl State {
         }
     }
 
-    /// Works off one slice of whatever is unfinished; what got finished comes back.
+    /// Runs one slice of pending work, and returns the outcomes of the operations that completed.
     pub fn work(&mut self) -> Vec<(WorkId, Outcome)> {
         self.expire();
         self.v2.work(self.slice_keys);
@@ -157,7 +158,7 @@ impl State {
         finished.map(|(work, outcome)| (work, Outcome::V3(outcome))).collect()
     }
 
-    /// Works off everything at once, and drops the answers.
+    /// Runs all pending work to completion, and discards the outcomes.
     pub fn finish_work(&mut self) {
         while self.has_work() {
             self.work();
@@ -170,7 +171,7 @@ impl State {
         self.expiring.is_some() || self.v2.has_work() || self.v3.has_work()
     }
 
-    /// Whether [`Self::work`] may find memory to give back, though it has nothing to do.
+    /// Whether [`Self::work`] may be able to free memory that was lent out, even if no work is pending.
     #[must_use]
     pub fn has_lent(&self) -> bool {
         self.v3.has_lent()
@@ -182,18 +183,19 @@ impl State {
         self.expiring.is_some() || self.v3.is_blocked() || self.is_placeholder
     }
 
-    /// Nobody waits for this any more: a read is dropped, a write loses its answer only.
+    /// Cancels work whose result is no longer wanted. A read is dropped. A write still takes effect, and only
+    /// loses its response.
     pub fn cancel(&mut self, work: WorkId) {
         self.v3.cancel(work);
     }
 
-    /// Reads at the present revision (or the range's own); `Later` when it is long.
+    /// Reads a range at the revision it names, or else the current one. A long read returns `Later`.
     pub fn range(&mut self, range: &v3::Range) -> Outcome {
         let work = self.new_work();
         self.v3.range(range, work).map_or(Outcome::Later(work), Outcome::V3)
     }
 
-    /// Carries out a transaction that changes nothing.
+    /// Runs a read-only transaction.
     pub fn read_txn(&mut self, txn: &v3::Txn) -> Outcome {
         let work = self.new_work();
         self.v3.read_txn(txn, work).map_or(Outcome::Later(work), Outcome::V3)
@@ -211,8 +213,8 @@ impl State {
         self.v3.lease_keys(lease, work).map_or(Outcome::Later(work), Outcome::V3)
     }
 
-    /// Reads a v2 node. A large answer is told by a listing of this name, which
-    /// [`v2::Store::end_listing`] ends.
+    /// Reads a v2 node. A large response is streamed by a listing with the given ID, which the caller must
+    /// end with [`v2::Store::end_listing`].
     pub fn v2_get(&mut self, id: v2::ListingId, get: &v2::Get, claim: Option<&Claim>) -> Outcome {
         let permitted = self.v2.authorize(claim, &get.path, Access::Read);
         match permitted.and_then(|()| self.v2.get(id, get, self.slice_keys)) {
@@ -228,7 +230,7 @@ impl State {
         &self.v2
     }
 
-    /// The v2 store, for watches and statistics: what is no part of the replicated state.
+    /// The v2 store, for changing its unreplicated parts: watches and statistics.
     pub fn v2_mut(&mut self) -> &mut v2::Store {
         &mut self.v2
     }
@@ -239,12 +241,12 @@ impl State {
         &self.v3
     }
 
-    /// The v3 store, for watches: what is no part of the replicated state.
+    /// The v3 store, for changing its unreplicated parts, such as watches.
     pub fn v3_mut(&mut self) -> &mut v3::Store {
         &mut self.v3
     }
 
-    /// Takes another state's place: v3's watchers go on here from where they were.
+    /// Takes over the v3 watchers of the state that this one replaces. They continue from their positions.
     pub fn succeed(&mut self, before: &mut Self) {
         self.v3.succeed(&mut before.v3);
     }
@@ -255,7 +257,7 @@ impl State {
         self.v3.revision()
     }
 
-    /// Spoils this member's state, where no client sees it.
+    /// Deliberately corrupts this member's state in a way that changes its hash, but is invisible to clients.
     pub(crate) fn spoil(&mut self) {
         self.particulars.membership.removed.insert(MemberId(u64::MAX));
     }
@@ -273,8 +275,8 @@ impl State {
         self.v2.cleanup_bytes() + self.v3.cleanup_bytes()
     }
 
-    /// The hash of everything replicated, equal on every member at the same index; none while a
-    /// removal is being carried out.
+    /// The hash of the replicated state, equal on every member at the same index. None while the state is
+    /// blocked or a deletion is in progress.
     #[must_use]
     pub fn hash(&self) -> Option<u64> {
         if self.is_blocked() {
@@ -287,14 +289,13 @@ impl State {
         self.v2.hash().wrapping_add(self.particulars.hash())
     }
 
-    /// The v3 store is written: it need keep nothing for that any more.
+    /// Lets the v3 store stop retaining history for a checkpoint.
     pub(super) fn end_v3_snapshot(&mut self) {
         self.v3.keep_for_snapshot(false);
     }
 
-    /// Takes a state apart that nobody needs any more, a slice at a time: to drop millions of keys
-    /// in one go takes long. True when nothing large is left. No other method may be called any
-    /// more.
+    /// Frees one slice of a discarded state, because dropping millions of keys at once would stall the event
+    /// loop. Returns true when nothing large is left. No other method may be called after this one.
     pub fn dismantle(&mut self) -> bool {
         self.v2.dismantle(self.slice_keys) && self.v3.dismantle()
     }
@@ -319,7 +320,7 @@ fn refused(refusal: v3::auth::Refusal) -> Outcome {
     Outcome::V3(Err(v3::Error::Auth(refusal)))
 }
 
-/// As etcd makes them.
+/// Formats a simple token as etcd does: random letters, a dot and the log index.
 fn token(letters: &str, at: Index) -> String {
     format!("{letters}.{}", at.0)
 }

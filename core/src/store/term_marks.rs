@@ -8,15 +8,15 @@ use alloc::collections::VecDeque;
 use crate::codec::{DecodeError, Reader, Write};
 use crate::raft::{Entry, Index, Term};
 
-/// Only terms with commands count.
+/// The number of terms that are remembered. A term without commands has no mark.
 const MARKS_MAX: usize = 1_024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Mark {
     term: Term,
-    /// Of the term's first command. It covers the time and the proposing process.
+    /// The checksum of the term's first command, which covers its timestamp and the proposing process.
     checksum: u32,
-    /// The term's last command.
+    /// The index of the term's last command.
     last: Index,
 }
 

@@ -1,8 +1,8 @@
-//! etcd's file: the pages of bbolt, a tree of sorted keys for each *bucket*.
+//! The bbolt format of etcd's database and snapshot files: one B+ tree of sorted keys for each *bucket*.
 //!
-//! Everybody who keeps etcd's snapshots has such files, so they are written and read here, byte by
-//! byte, without a file system: [`Tree`] turns sorted pairs into pages, one after another, and
-//! [`Bolt`] finds them again, in files of any origin.
+//! Existing etcd backups have this format, so this module writes and reads it, without doing I/O itself.
+//! [`Tree`] turns sorted key-value pairs into a sequence of pages, and [`Bolt`] reads the pairs from any
+//! bbolt file.
 //!
 //! ```text
 //! page 0, 1    meta: which page is the root, how many pages there are
@@ -10,8 +10,8 @@
 //! last page    the root: the buckets' names, each with the page of its tree
 //! ```
 //!
-//! **The invariant**: pages are written in the order of the file, and only once. What must be known
-//! at its start, how long it is, is found by writing it twice, the first time into nothing
+//! **Invariant**: pages are written in file order and never revisited. The meta pages at the start need the
+//! page count, so the caller generates the file twice, and only counts pages the first time
 //! ([`Pages::counted`]).
 
 mod page;

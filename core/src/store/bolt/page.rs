@@ -1,49 +1,49 @@
-//! Single pages.
+//! The layout of a bbolt page, and the buffer that pages are written to.
 
 use alloc::vec::Vec;
 
 use crate::codec::Write;
 
-/// The length of a page. An item that is longer runs over into those behind its page.
+/// The page size. A larger item continues in overflow pages directly after its page.
 pub const PAGE_BYTES: usize = 4096;
-/// What every page begins with.
+/// The size of a page header.
 pub(super) const HEADER_BYTES: usize = 16;
-/// What a page says of each of its items, in front of all of them.
+/// The size of an element, which describes one item. A page's elements precede its keys and values.
 pub(super) const ELEMENT_BYTES: usize = 16;
 
-/// A meta page's header, and what it says.
+/// The used part of a meta page, including the page header.
 pub(super) const META_BYTES: u64 = 80;
-/// What its checksum covers, behind the header.
+/// The number of bytes after the page header that the meta checksum covers.
 pub(super) const CHECKED_META_BYTES: usize = 56;
 
 pub(super) const MAGIC: u32 = 0xED0C_DAED;
 pub(super) const VERSION: u32 = 2;
-/// No list of free pages is stored: those that nothing leads to are free.
+/// Says that no freelist is stored. bbolt then treats every unreachable page as free.
 const NO_FREE_LIST: u64 = u64::MAX;
 
-/// What a page is.
+/// Page types, as stored in the header's flags.
 pub(super) mod kind {
     pub(in crate::store) const BRANCH: u16 = 1;
     pub(in crate::store) const LEAF: u16 = 2;
     pub(in crate::store) const META: u16 = 4;
 }
 
-/// The pages of a file behind its first two, as they are written.
+/// Collects the pages that follow a file's two meta pages, and assigns their IDs.
 #[derive(Debug)]
 pub struct Pages {
     next: u64,
-    /// None if they are only counted.
+    /// The buffered output. None if pages are only counted.
     out: Option<Vec<u8>>,
 }
 
 impl Pages {
-    /// Pages that go nowhere.
+    /// Counts pages without producing their bytes.
     #[must_use]
     pub fn counted() -> Self {
         Self { next: 2, out: None }
     }
 
-    /// Pages that can be taken.
+    /// Buffers the pages' bytes until `take` is called.
     #[must_use]
     pub fn written() -> Self {
         Self { next: 2, out: Some(Vec::new()) }
@@ -55,7 +55,7 @@ impl Pages {
         self.next
     }
 
-    /// Whether somebody takes them.
+    /// Whether the pages' bytes are produced, rather than only counted.
     pub(super) fn are_written(&self) -> bool {
         self.out.is_some()
     }
@@ -71,7 +71,7 @@ impl Pages {
         self.out.as_mut().map(core::mem::take).unwrap_or_default()
     }
 
-    /// Adds a page of so many items and bytes, header included. Its number.
+    /// Appends a page and returns its ID. `bytes` includes the header.
     pub(super) fn put(
         &mut self,
         kind: u16,
@@ -102,7 +102,8 @@ pub(super) fn put_header(out: &mut Vec<u8>, id: u64, kind: u16, items: usize, ov
     out.put_u32(overflow);
 }
 
-/// One of the two pages that a file begins with: both say the same, and the first one counts.
+/// Encodes meta page 0 or 1. Both name the same root. Page 0 has the higher transaction ID, so bbolt uses
+/// that one.
 #[must_use]
 pub fn meta(id: u64, root: u64, pages: u64) -> Vec<u8> {
     let mut out = Vec::with_capacity(PAGE_BYTES);
@@ -133,7 +134,7 @@ pub(super) fn fnv(bytes: &[u8]) -> u64 {
 mod tests {
     use super::*;
 
-    /// The bytes are those that bbolt takes (reference, section 18).
+    /// The expected bytes are those of a meta page that bbolt accepts.
     #[test]
     fn a_meta_page_is_the_one_that_bbolt_expects() {
         let expected = [

@@ -1,8 +1,7 @@
-//! Files that others wrote: nothing in them is believed.
+//! Reads bbolt files, treating their content as untrusted.
 //!
-//! A file is read page by page, as somebody asks for its pairs, so that it may be larger than what
-//! memory there is. Keys ascend strictly through a whole tree; so no page counts twice, and a file
-//! that leads in circles ends with an error.
+//! Pages are read on demand, so a file may be larger than memory. Keys must ascend strictly through a whole
+//! tree, and its depth is limited. So no pair is returned twice, and a cycle of pages results in an error.
 
 #![deny(clippy::indexing_slicing, clippy::panic, clippy::as_conversions)]
 
@@ -17,25 +16,25 @@ use super::page::{
 use super::tree::IS_BUCKET;
 use crate::codec::{DecodeError, Reader};
 
-/// A tree of pages is no deeper: with two children a branch it had more pages than a disk.
+/// The maximum tree depth. Even with only two children per branch, a deeper tree would fit on no disk.
 const DEPTH_MAX: usize = 64;
-/// A file has no more buckets; etcd's have fifteen at most.
+/// The maximum number of buckets. etcd's files have at most fifteen.
 const BUCKETS_MAX: usize = 64;
-/// Pages that bbolt can have, in bytes.
+/// The accepted page sizes, in bytes.
 const PAGE_BYTES: core::ops::RangeInclusive<u64> = 512..=65_536;
 
-/// A file of pages.
+/// Random read access to a bbolt file.
 pub trait File {
-    /// Why it cannot be read.
+    /// The error of a failed read.
     type Error: From<Damage>;
 
-    /// How long it is, in bytes, without a checksum that stands behind it.
+    /// The file's length in bytes, excluding the checksum that is appended to a snapshot.
     fn bytes(&self) -> u64;
 
-    /// Reads a part of it, which lies within its length.
+    /// Reads `bytes` bytes at `offset`. The range lies within the file's length.
     ///
     /// # Errors
-    /// See there.
+    /// If the range cannot be read.
     fn read(&self, offset: u64, bytes: usize) -> Result<Bytes, Self::Error>;
 }
 
@@ -87,7 +86,7 @@ pub struct Bolt<'a, F> {
 enum Place {
     /// In a tree of pages.
     Root(u64),
-    /// In the bucket's own item: a page without a place of its own, and where it lies.
+    /// In a leaf page embedded in the bucket's value. Holds that page and its file offset.
     Inline(Bytes, u64),
 }
 
@@ -95,9 +94,9 @@ enum Place {
 #[derive(Debug)]
 pub struct Items<'a, F> {
     bolt: &'a Bolt<'a, F>,
-    /// Where they begin, until somebody asks for the first.
+    /// The bucket's root. It is taken when the first pair is requested.
     beginning: Option<Place>,
-    /// The way down to the present leaf.
+    /// The pages from the root down to the current leaf.
     path: Vec<Page>,
     last: Option<Bytes>,
 }
@@ -124,13 +123,14 @@ enum Content {
 }
 
 impl<'a, F: File> Bolt<'a, F> {
-    /// Opens a file by the newer one of its two first pages that is whole.
+    /// Opens a file, using the newest of its meta pages that is intact.
     ///
     /// # Errors
-    /// When it is no such file, or is cut short.
+    /// If it is not a bbolt file, is truncated, or cannot be read.
     pub fn open(file: &'a F) -> Result<Self, F::Error> {
         let mut newest: Option<(u64, Self)> = None;
-        // The second page lies behind the first one, which may be damaged.
+        // The second meta page's offset is the page size. The first page, which states that size, may be
+        // damaged, so try every possible size.
         let sizes = core::iter::successors(Some(*PAGE_BYTES.start()), |bytes| Some(bytes * 2));
         let second = sizes.take_while(|bytes| PAGE_BYTES.contains(bytes));
         for offset in core::iter::once(0).chain(second) {
@@ -150,7 +150,7 @@ impl<'a, F: File> Bolt<'a, F> {
         }
     }
 
-    /// A page that tells where the root is, and when it was written; none if it is none.
+    /// Parses the meta page at `offset`, and also returns its transaction ID. None if it is not valid.
     fn meta(file: &'a F, offset: u64) -> Result<Option<(u64, Self)>, F::Error> {
         if offset.saturating_add(META_BYTES) > file.bytes() {
             return Ok(None);
@@ -173,13 +173,13 @@ impl<'a, F: File> Bolt<'a, F> {
         Ok(read().unwrap_or_default())
     }
 
-    /// How long the pages are together, in bytes.
+    /// The total size of all pages, in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.pages.saturating_mul(self.page_bytes)
     }
 
-    /// The buckets, by their names: each name with the pairs.
+    /// The name and the pairs of each bucket, sorted by name.
     ///
     /// # Errors
     /// When the file is damaged, or cannot be read.
@@ -202,7 +202,7 @@ impl<'a, F: File> Bolt<'a, F> {
         Items { bolt: self, beginning: Some(place), path: Vec::new(), last: None }
     }
 
-    /// Reads a page with what runs over from it.
+    /// Reads a page, including its overflow pages.
     fn page(&self, id: u64) -> Result<Page, F::Error> {
         let offset = id.saturating_mul(self.page_bytes);
         let damage = |rule| Damage { rule, offset };
@@ -226,7 +226,7 @@ impl<'a, F: File> Bolt<'a, F> {
     }
 }
 
-/// Where a bucket's pairs are, which is its item's value.
+/// Parses a bucket's value, which holds either its root page ID or an inline page.
 fn place(value: Bytes, offset: u64) -> Result<Place, Damage> {
     const BUCKET_BYTES: usize = 16;
     let root = Reader::new(value.clone()).u64();
@@ -241,7 +241,7 @@ fn place(value: Bytes, offset: u64) -> Result<Place, Damage> {
 }
 
 impl Page {
-    /// A page that stands at its place, if it has one.
+    /// Parses a page header. `place` is the expected page ID, or None for an inline page.
     fn read(bytes: Bytes, offset: u64, place: Option<u64>) -> Result<Self, Damage> {
         let damage = |rule| Damage { rule, offset };
         let mut reader = Reader::new(bytes.clone());
@@ -265,7 +265,7 @@ impl Page {
         Ok(Self { bytes, offset, is_leaf, count, next: 0 })
     }
 
-    /// The next item; none behind the last one.
+    /// The next item and the file offset of its element. None after the last item.
     fn next(&mut self) -> Result<Option<(Item, u64)>, Damage> {
         if self.next >= self.count {
             return Ok(None);
@@ -307,7 +307,7 @@ impl Page {
 }
 
 impl<F: File> Items<'_, F> {
-    /// The next pair; none behind the last one. It shares the memory of its page.
+    /// The next pair, or None after the last one. The pair shares the memory of its page.
     ///
     /// # Errors
     /// When the file is damaged, or cannot be read.
@@ -319,7 +319,7 @@ impl<F: File> Items<'_, F> {
         }
     }
 
-    /// Where the next pair is looked for, in bytes from the start of the file.
+    /// The file offset of the current page, for error messages.
     #[must_use]
     pub fn offset(&self) -> u64 {
         self.path.last().map_or(0, |page| page.offset)

@@ -1,20 +1,20 @@
-//! A bucket's tree, made from left to right.
+//! Builds a bucket's B+ tree bottom-up from sorted pairs.
 
 use alloc::vec::Vec;
 
 use super::page::{ELEMENT_BYTES, HEADER_BYTES, PAGE_BYTES, Pages, kind, put_header};
 use crate::codec::Write;
 
-/// bbolt takes no branch that leads to fewer pages once it changes something below it.
+/// bbolt requires a branch to have at least this many children when it modifies a page below it.
 const CHILDREN_MIN: usize = 2;
-/// Says of an item that its value is a bucket.
+/// The leaf element flag that marks a value as a bucket.
 pub(super) const IS_BUCKET: u32 = 1;
 
 /// Turns pairs in ascending order into pages.
 ///
 /// # Invariants
-/// - What an open page holds fits, unless it is a single item.
-/// - Above an open page are the branches that will lead to it; of each level one is open.
+/// - The items of the open leaf fit in one page, unless there is only one item.
+/// - Each level above the leaves has one open branch, which collects the closed pages of the level below.
 #[derive(Debug, Default)]
 pub struct Tree {
     leaf: Leaf,
@@ -26,7 +26,7 @@ pub struct Tree {
 struct Leaf {
     first_key: Vec<u8>,
     items: Vec<Item>,
-    /// Elements, keys and values.
+    /// The total size of elements, keys and values.
     bytes: usize,
     /// Keys and values. Empty if pages are only counted.
     content: Vec<u8>,
@@ -42,7 +42,7 @@ struct Item {
 /// A branch that is being filled.
 #[derive(Debug, Default)]
 struct Branch {
-    /// The first key of each page below it, and that page.
+    /// The first key and the page ID of each child.
     children: Vec<(Vec<u8>, u64)>,
     bytes: usize,
 }
@@ -82,7 +82,7 @@ impl Branch {
         fitting.count().max(CHILDREN_MIN)
     }
 
-    /// Closes a page with the first children: its own first key, and its number.
+    /// Writes the first `count` children as a branch page. Returns its first key and its page ID.
     fn put(&mut self, count: usize, pages: &mut Pages) -> (Vec<u8>, u64) {
         let children: Vec<_> = self.children.drain(..count).collect();
         let bytes = children.iter().map(|(key, _)| ELEMENT_BYTES + key.len()).sum::<usize>();
@@ -103,8 +103,8 @@ impl Branch {
 }
 
 impl Tree {
-    /// Adds a pair behind the others. `value` appends it, in as many bytes as are told; it is not
-    /// called if pages are only counted.
+    /// Appends a pair. `value` must append exactly `value_bytes` bytes. It is not called if pages are only
+    /// counted.
     pub fn push(
         &mut self,
         pages: &mut Pages,
@@ -133,8 +133,8 @@ impl Tree {
         self.lead_to(0, (leaf.first_key, id), pages);
     }
 
-    /// Adds a page to the open branch of a level. One that is full is closed once enough are left
-    /// for the next.
+    /// Adds a child to the open branch of a level. A full branch is written only once `CHILDREN_MIN` children
+    /// would remain for the next branch.
     fn lead_to(&mut self, level: usize, child: (Vec<u8>, u64), pages: &mut Pages) {
         if self.branches.len() == level {
             self.branches.push(Branch::default());
@@ -152,7 +152,7 @@ impl Tree {
         }
     }
 
-    /// Closes all pages. The root's number; none if there was no pair.
+    /// Writes all open pages and returns the root's page ID, or None if the tree is empty.
     pub fn finish(mut self, pages: &mut Pages) -> Option<u64> {
         if self.leaf.items.is_empty() {
             return None;
@@ -166,7 +166,7 @@ impl Tree {
                 return Some(*root);
             }
             let count = branch.children.len();
-            // One too many for a page: the last two make another one.
+            // The remaining children do not fit in one page, so split off the last two.
             let first = count - CHILDREN_MIN;
             if branch.fitting() < count && first >= CHILDREN_MIN {
                 let closed = branch.put(first, pages);
@@ -180,8 +180,8 @@ impl Tree {
     }
 }
 
-/// Adds the root of the file: all buckets by their names, which ascend, each with the root of its
-/// tree if it has one. Its number.
+/// Writes the file's root page and returns its ID. `buckets` must be sorted by name, and gives the root page
+/// of each bucket that is not empty.
 pub fn put_root(pages: &mut Pages, buckets: &[(&str, Option<u64>)]) -> u64 {
     let mut leaf = Leaf::default();
     for (name, root) in buckets {
@@ -189,7 +189,7 @@ pub fn put_root(pages: &mut Pages, buckets: &[(&str, Option<u64>)]) -> u64 {
         value.put_u64(root.unwrap_or(0));
         value.put_u64(0);
         if root.is_none() {
-            // An empty bucket has no page; an empty leaf stands in its place.
+            // An empty bucket is stored inline, as an empty leaf.
             put_header(&mut value, 0, kind::LEAF, 0, 0);
         }
         let (key_bytes, value_bytes) = (name.len(), value.len());

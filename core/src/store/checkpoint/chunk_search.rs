@@ -41,12 +41,12 @@ impl Section {
 }
 
 pub(super) enum Part {
-    /// Its kind and its content.
+    /// An intact chunk's kind and content.
     Chunk(u8, Bytes),
     Damage(RangeInclusive<Section>),
 }
 
-/// What the first bytes of a chunk claim.
+/// The unverified length, checksum and kind at the start of a chunk.
 struct Front {
     end: usize,
     checksum: u32,
@@ -77,7 +77,8 @@ fn intact(file: &[u8], offset: usize) -> Option<Front> {
     Front::at(file, offset).filter(|front| front.fits(file, offset, front.kind))
 }
 
-/// Looks at every offset. A value can look like a chunk, so users are never taken from such a place.
+/// Scans byte by byte for the next intact chunk. A client's value can imitate a chunk, so the scan never
+/// accepts a section before the leases, such as users and roles.
 fn search(file: &[u8], start: usize, least: Section) -> Option<usize> {
     let least = Some(least.max(Section::Leases));
     let plausible = |offset| Front::at(file, offset).filter(|it| Section::of(it.kind) >= least);

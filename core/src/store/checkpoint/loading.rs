@@ -19,20 +19,21 @@ use crate::store::term_marks::TermMarks;
 use crate::store::{v2, v3};
 use crate::time::WallTime;
 
-/// Tells whether a checkpoint's bytes, fed in any pieces, would make a state. It is the loader, and
-/// refuses what that refuses, but keeps neither keys nor values. What it does keep, directories and
-/// removals, may be many: [`Remains`].
+/// Checks that a checkpoint can be loaded, without keeping its keys or values.
+///
+/// It runs the loader, so it rejects the same input. The bytes may be split anywhere. It does keep
+/// directories and deletions, of which there may be many: see [`Remains`].
 #[derive(Debug)]
 pub struct Verifier(Loader);
 
 impl Verifier {
-    /// Before the first byte.
+    /// Creates a verifier that expects the start of a checkpoint.
     #[must_use]
     pub fn new() -> Self {
         Self(Loader { verifies: true, ..Loader::new(SLICE_KEYS) })
     }
 
-    /// The same, and it finds [`Remains::sample`] for this revision.
+    /// Like `new`, but also computes [`Remains::sample`] for this revision.
     pub(crate) fn sampling(sampled_up_to: i64) -> Self {
         Self(Loader { sampled_up_to, ..Self::new().0 })
     }
@@ -40,12 +41,12 @@ impl Verifier {
     /// See [`Loader::feed`].
     ///
     /// # Errors
-    /// See there.
+    /// If the bytes are not those of a valid checkpoint.
     pub fn feed(&mut self, bytes: Bytes) -> Result<(), DecodeError> {
         self.0.feed(bytes)
     }
 
-    /// Which entry the state would stand behind, and what is left to be taken apart.
+    /// Returns the checkpoint's last entry, and the retained data, which the caller should free in slices.
     ///
     /// # Errors
     /// See [`Loader::finish`].
@@ -56,7 +57,7 @@ impl Verifier {
     }
 }
 
-/// What a [`Verifier`] has kept: to drop it in one go could take long.
+/// The data that a [`Verifier`] has retained. Dropping it all at once could stall the event loop.
 #[derive(Debug)]
 pub struct Remains {
     state: State,
@@ -81,7 +82,7 @@ impl Remains {
         self.sample
     }
 
-    /// What stands in for the checkpoint's state while that is loaded.
+    /// A state without keys, which the member uses while it loads the checkpoint.
     pub(crate) fn placeholder(&self, slice_keys: usize) -> State {
         self.state.placeholder(slice_keys)
     }
@@ -98,11 +99,11 @@ impl Default for Verifier {
     }
 }
 
-/// Makes a state of a checkpoint's bytes, fed in any pieces.
+/// Builds a state from the bytes of a checkpoint, which may be split anywhere.
 #[derive(Debug)]
 pub struct Loader {
     slice_keys: usize,
-    /// For a [`Verifier`]: the state has its hash, and is empty otherwise.
+    /// Set for a [`Verifier`]: keys and values are hashed, but not stored.
     verifies: bool,
     /// See [`Verifier::sampling`].
     sampled_up_to: i64,
@@ -137,7 +138,7 @@ struct Trailer {
 }
 
 impl Loader {
-    /// Before the first byte.
+    /// Creates a loader that expects the start of a checkpoint.
     #[must_use]
     pub fn new(slice_keys: usize) -> Self {
         Self {
@@ -176,10 +177,10 @@ impl Loader {
         core::mem::take(&mut self.entries)
     }
 
-    /// The next bytes.
+    /// Consumes the next bytes of the checkpoint.
     ///
     /// # Errors
-    /// When they are not those of a checkpoint. Nothing more can be fed then.
+    /// If they are not valid. The loader must not be fed again after an error.
     pub fn feed(&mut self, mut bytes: Bytes) -> Result<(), DecodeError> {
         if self.adopts {
             self.buffers.push(bytes.clone());
@@ -198,23 +199,23 @@ impl Loader {
         Ok(())
     }
 
-    /// Everything was fed: goes on to make a state of it, by up to that many changes. True if there is
-    /// little left to do for [`Self::finish`].
+    /// After the last `feed`, builds the v3 store incrementally, by up to `changes` changes per call. Returns
+    /// true once little work is left for [`Self::finish`].
     ///
     /// # Errors
-    /// When no state can be made of it.
+    /// If the loaded data is inconsistent.
     pub fn found(&mut self, changes: usize) -> Result<bool, DecodeError> {
         self.v3.as_mut().map_or(Ok(true), |v3| v3.found(changes))
     }
 
-    /// How many of the bytes that were fed are not understood yet.
+    /// The number of bytes that were fed but not decoded yet.
     #[must_use]
     pub fn unread(&self) -> usize {
         self.fed.len()
     }
 
-    /// After the last byte or an error: whether the bytes are not those that were written. If a
-    /// checkpoint fails to load without that, a newer version may have written it.
+    /// Whether the file is corrupt or truncated. Call it after the last byte or an error. A checkpoint that
+    /// fails to load but is not garbled may have been written by a newer version.
     pub(crate) fn is_garbled(&self) -> bool {
         !self.is_misunderstood && (self.trailer.is_none() || !self.fed.is_empty())
     }
@@ -375,10 +376,10 @@ impl Loader {
         reader.end()
     }
 
-    /// The state, and the entry it stands behind.
+    /// Returns the checkpoint's last entry and its state.
     ///
     /// # Errors
-    /// When something is missing, or the state is not the one that was written.
+    /// If the checkpoint is incomplete, or the state does not match the trailer's hash.
     pub fn finish(self) -> Result<(Position, State), DecodeError> {
         self.complete().map(|(at, state, _)| (at, state))
     }
@@ -406,7 +407,7 @@ impl Loader {
     }
 }
 
-/// The size of the chunk that `start` begins with, or of its front while that is incomplete.
+/// The size of the chunk at `start`, or `FRONT_BYTES` while its length and checksum are incomplete.
 fn chunk_bytes(mut start: &[u8]) -> Result<usize, DecodeError> {
     let length = if start.len() < FRONT_BYTES { 0 } else { start.get_u32_le() as usize };
     if length > CHECKPOINT_CHUNK_BYTES_MAX {

@@ -33,8 +33,10 @@ struct Collected {
     gaps: Gaps,
 }
 
-/// `index` is from the file's name. The term is zero if the header is lost. None if no data is left, or if
-/// an intact chunk is not understood.
+/// Loads what is intact in `file`.
+///
+/// `index` is from the file's name, and the term is zero if the header is lost. Returns None if no data is
+/// left, no chunk is damaged, or an intact chunk cannot be decoded.
 pub(crate) fn load(
     file: &Bytes,
     index: Index,

@@ -1,4 +1,4 @@
-//! The bytes of a command's body: a tag, and what the tag calls for.
+//! The encoding of a command's body: a tag byte, followed by the fields of that command.
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -231,7 +231,7 @@ fn put_change(out: &mut impl Write, change: &Change) {
     }
 }
 
-/// An alarm's own layout; checkpoints use it as well.
+/// Encodes an alarm. Checkpoints use the same encoding.
 pub(in crate::store) fn put_alarm(out: &mut impl Write, alarm: &Alarm) {
     out.put_flag(alarm.kind == alarm::Kind::Corrupt);
     out.put_u64(alarm.member.0);
@@ -253,7 +253,7 @@ fn read_lease_checkpoint(reader: &mut Reader) -> Result<LeaseCheckpoint, DecodeE
     Ok(LeaseCheckpoint { lease, granted_at, remaining: reader.varint()? })
 }
 
-/// A member's own layout; checkpoints use it as well.
+/// Encodes a member. Checkpoints use the same encoding.
 pub(crate) fn put_member(out: &mut impl Write, member: &Member) {
     out.put_u64(member.id.0);
     out.put_block(member.name.as_bytes());
@@ -283,7 +283,7 @@ pub(super) fn read_texts(reader: &mut Reader) -> Result<Vec<String>, DecodeError
     (0..count).map(|_| reader.text()).collect()
 }
 
-/// A key as its bytes; checkpoints use it as well.
+/// Decodes the cluster key. Checkpoints use the same encoding.
 pub(in crate::store) fn read_key(reader: &mut Reader) -> Result<PeerKey, DecodeError> {
     let bytes = reader.bytes(KEY_BYTES)?;
     PeerKey::new(&bytes).ok_or_else(|| reader.error("the cluster key has the wrong length"))

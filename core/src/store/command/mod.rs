@@ -5,15 +5,15 @@
 //!         | version | member | incarnation | counter | stamp | user | tag | body |
 //! ```
 //!
-//! The front has fixed offsets, so that a leader can recognise who forwarded a command and put its
-//! own clock's stamp in without decoding the rest. What follows is lengths and values as
-//! [`crate::codec`] writes them; a decoded command shares its keys and values with the entry.
+//! The header has fixed offsets, so a leader can identify the proposer of a forwarded command and set its
+//! timestamp without decoding the rest. The rest uses the encoding of [`crate::codec`]. A decoded command
+//! shares the memory of its keys and values with the entry.
 //!
 //! A member proposes a command only if the cluster's [format level](crate::format) allows it.
 //!
-//! All that the replica needs to know of a command is said here, by a `match` without a wildcard: its
-//! bytes, its format level, who may ask for it, and what space it takes. What it does is said in
-//! `state::application`.
+//! This module defines what the replica needs to know about a command: its encoding, its format level, the
+//! permission it requires and the space it uses. Each is a `match` without a wildcard, so a new command
+//! cannot be overlooked. Commands are executed in `state::application`.
 
 mod layout;
 mod v2;
@@ -43,19 +43,19 @@ use crate::peer_key::PeerKey;
 use crate::raft::{EntryKind, Index};
 use crate::time::WallTime;
 
-/// Where the leader's stamp lies: behind the version and the identity.
+/// The offset of the leader's timestamp, which follows the version and the identity.
 const STAMP_OFFSET: usize = 1 + 3 * 8;
-/// The fixed front: version, identity and stamp.
+/// The size of the fixed header: version, identity and timestamp.
 const FRONT_BYTES: usize = STAMP_OFFSET + 8;
 
-/// By what a proposer recognises its own command when it is applied.
+/// Identifies a proposal, so that the proposing member recognizes it when it is applied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Identity {
-    /// Whose client asked for it.
+    /// The member that proposed the command.
     pub member: MemberId,
-    /// In which life of that member.
+    /// That member's incarnation, which changes at every start.
     pub incarnation: Incarnation,
-    /// Unique within that life.
+    /// Unique within the incarnation.
     pub counter: u64,
 }
 
@@ -70,30 +70,30 @@ pub enum Body {
     V2Auth(super::v2::auth::Change),
     /// v3 users and roles.
     V3Auth(super::v3::auth::Change),
-    /// A v3 user has shown his password, and will be known by a token: these letters and the place of
-    /// this command in the log.
+    /// Issues a token to a v3 user whose password was verified. The token consists of `letters` and this
+    /// command's log index.
     V3Login {
-        /// Who.
+        /// The user's name.
         user: String,
-        /// Of the password that he has shown: see [`super::v3::auth::User::mark`].
+        /// The fingerprint of the verified password: see [`super::v3::auth::User::mark`].
         mark: u64,
-        /// Not to be guessed.
+        /// The random part of the token.
         letters: String,
     },
-    /// Removes the v2 nodes whose time is up at the command's stamp (`SYNC`).
+    /// Removes the v2 nodes that have expired at the command's timestamp (etcd's `SYNC`).
     V2Sync,
-    /// A member tells its name and where clients reach it.
+    /// Publishes a member's name and client URLs.
     Publish {
-        /// Whose.
+        /// The publishing member.
         member: MemberId,
         /// `--name`
         name: String,
         /// `--advertise-client-urls`
         client_urls: Vec<String>,
     },
-    /// The smallest version of all members, as they found it, `3.5.0` say.
+    /// Sets the cluster version, such as `3.5.0`: the lowest version among the members.
     ClusterVersion(String),
-    /// By which members know each other. The first one that is committed stays.
+    /// Sets the key with which members authenticate each other. Only the first committed key takes effect.
     ClusterKey(PeerKey),
     /// Begins a new history under the same cluster key. Only `--force-new-cluster` writes it.
     Fork {
@@ -102,29 +102,30 @@ pub enum Body {
         /// The last entry of its parent.
         last: Index,
     },
-    /// Records where the cluster is backed up. With none, an operator says that it no longer is.
+    /// Records where the cluster is backed up. An operator proposes None to clear the record.
     Backup(Option<Box<crate::backup::Record>>),
     /// The alarms.
     Alarm(alarm::Change),
     /// The limit of a client.
     ClientLimit(super::client_limits::Change),
-    /// The way back to the release before.
+    /// Begins or cancels a downgrade to the previous minor release.
     Downgrade(downgrade::Change),
     /// Grants a lease.
     LeaseGrant {
-        /// Its name.
+        /// The lease ID.
         lease: LeaseId,
-        /// How long it lives, in seconds.
+        /// The TTL in seconds.
         ttl: u64,
     },
     /// Ends a lease and removes its keys.
     LeaseRevoke {
-        /// Its name.
+        /// The lease ID.
         lease: LeaseId,
-        /// The entry that granted it, if its time is up: another one may have its name by then.
+        /// For an expiry, the index of the entry that granted the lease. It protects a newer lease that has
+        /// reused the ID by the time this command is applied.
         expired: Option<Index>,
     },
-    /// What leases have left. Only a leader proposes it, and in its own term alone.
+    /// Records the remaining TTLs of leases. Only a leader proposes it, in its own term.
     LeaseCheckpoint(Vec<LeaseCheckpoint>),
     /// The membership; travels in entries of kind `Configuration`.
     Membership(Change),
@@ -134,49 +135,49 @@ pub enum Body {
     Import(Box<live_import::Command>),
 }
 
-/// What it takes to have a command carried out, while users count. `state::judgement` has the rules.
+/// The permission that a command requires while authentication is enabled. `state::judgement` checks it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Guard<'a> {
-    /// Nothing: members ask it on their own behalf, or it brings its own proof.
+    /// None: a member proposes the command on its own behalf, or the command carries its own credentials.
     Open,
-    /// To be a v3 user.
+    /// Any authenticated v3 user.
     Name,
     /// v3's role `root`.
     Root,
-    /// v3's rights to all that this touches.
+    /// v3 permissions for every key that the write accesses.
     V3Keys(&'a super::v3::Write),
-    /// v3's right to write all keys of this lease.
+    /// v3 write permission for every key attached to the lease.
     Lease(LeaseId),
-    /// v2's right to write there.
+    /// v2 write permission for the write's path.
     V2Keys(&'a super::v2::Write),
-    /// To administer v2's users.
+    /// Permission to manage v2 users and roles.
     V2Users,
-    /// To administer v3's users.
+    /// Permission to manage v3 users and roles.
     V3Users,
-    /// To administer the members.
+    /// Permission to change the membership.
     Members,
 }
 
-/// What a command takes of disk and memory: by that it is refused when they are short.
+/// How a command uses disk and memory. This decides whether it is rejected when either runs low.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Space {
-    /// The cluster needs it to go on, or to be mended: it is never refused.
+    /// The cluster needs the command to operate or recover, so it is never rejected for lack of space.
     Reserved,
-    /// Its place in the log. It adds nothing to the stores.
+    /// The command takes space in the log, but adds nothing to the stores.
     LogOnly,
-    /// It may add to the stores.
+    /// The command may add data to the stores.
     Grows,
 }
 
 /// A decoded command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
-    /// Who asked.
+    /// Identifies the proposal.
     pub identity: Identity,
     /// The cluster's time when the leader appended the command.
     pub stamp: WallTime,
-    /// On whose behalf, for v2 a [`Claim`](super::v2::auth::Claim) and for v3 a
-    /// [`Caller`](super::v3::auth::Caller); empty if nobody was asked, because authentication was off.
+    /// The encoded caller: a [`Claim`](super::v2::auth::Claim) for v2, a [`Caller`](super::v3::auth::Caller)
+    /// for v3. Empty if no credentials were checked because authentication was disabled.
     pub user: Bytes,
     /// What changes.
     pub body: Body,
@@ -207,7 +208,7 @@ impl Command {
     /// Reads a payload. The command's keys and values share its memory.
     ///
     /// # Errors
-    /// When the payload is of another layout, or malformed.
+    /// If the payload has an unknown version or is malformed.
     pub fn decode(payload: Bytes) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(payload);
         if reader.u8()? != VERSION {
@@ -231,10 +232,10 @@ pub fn entry_kind(body: &Body) -> EntryKind {
     }
 }
 
-/// Who asked for an encoded command.
+/// Reads the identity of an encoded command, without decoding the rest.
 ///
 /// # Errors
-/// When the payload is of another layout, or too short.
+/// If the payload has an unknown version or is too short.
 pub fn identity_of(payload: &Bytes) -> Result<Identity, DecodeError> {
     let mut reader = Reader::new(payload.clone());
     if reader.u8()? != VERSION {
@@ -250,7 +251,7 @@ pub(crate) fn revoked_lease(payload: &Bytes) -> Option<LeaseId> {
     (reader.u8().ok()? == tag::LEASE_REVOKE).then(|| read_lease(&mut reader).ok())?
 }
 
-/// The stamp of an encoded command; none if it is of another layout, or too short.
+/// The timestamp of an encoded command. None if the payload has an unknown version or is too short.
 #[must_use]
 pub fn stamp_of(payload: &[u8]) -> Option<WallTime> {
     let front = payload.get(..FRONT_BYTES).filter(|front| front.first() == Some(&VERSION))?;
@@ -258,10 +259,10 @@ pub fn stamp_of(payload: &[u8]) -> Option<WallTime> {
     Some(WallTime(i64::from_le_bytes(*stamp)))
 }
 
-/// The same encoded command with the leader's stamp. In place, unless the payload is shared.
+/// Sets the timestamp of an encoded command. The payload is copied only if it is shared.
 ///
 /// # Errors
-/// When the payload is of another layout, or too short.
+/// If the payload has an unknown version or is too short.
 pub fn stamped(payload: Bytes, stamp: WallTime) -> Result<Bytes, DecodeError> {
     if payload.first() != Some(&VERSION) {
         return Err(DecodeError { rule: "a command of an unknown version", offset: 0 });
@@ -284,7 +285,7 @@ fn read_identity(reader: &mut Reader) -> Result<Identity, DecodeError> {
 }
 
 impl Body {
-    /// What etcd calls such a command of its v3 API; none if it has none.
+    /// etcd's name for this v3 operation, if it has one.
     #[must_use]
     pub fn operation(&self) -> Option<&'static str> {
         use super::v3::Write as V3;

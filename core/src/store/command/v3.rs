@@ -96,7 +96,7 @@ fn put_txn(out: &mut impl Write, txn: &Txn) {
     }
 }
 
-/// Reads a transaction that lies within `depth` others.
+/// Reads a transaction that is nested `depth` levels deep.
 pub(super) fn read_txn(reader: &mut Reader, depth: usize) -> Result<Txn, DecodeError> {
     if depth >= TXN_DEPTH_MAX {
         return Err(reader.error("transactions are nested too deeply"));
@@ -237,7 +237,7 @@ fn read_key(reader: &mut Reader) -> Result<bytes::Bytes, DecodeError> {
     if key.is_empty() { Err(reader.error("a key is empty")) } else { Ok(key) }
 }
 
-/// A signed number, zigzag and varint: small ones of either sign are short.
+/// Writes a zigzag varint, which is short for small numbers of either sign.
 fn put_signed(out: &mut impl Write, number: i64) {
     out.put_varint((number.cast_unsigned() << 1) ^ (number >> 63).cast_unsigned());
 }
@@ -247,7 +247,7 @@ fn read_signed(reader: &mut Reader) -> Result<i64, DecodeError> {
     Ok((zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed())
 }
 
-/// Where a value stands in the table of its kind.
+/// The index of `value` in `table`, which serves as its encoding.
 fn code<T: PartialEq + Copy>(table: &[T], value: T) -> u8 {
     let place = table.iter().position(|entry| *entry == value).expect("the table has every value");
     u8::try_from(place).expect("the tables are short")

@@ -1,4 +1,4 @@
-//! etcd's users and roles.
+//! Reads users and roles from an etcd database.
 
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
@@ -17,7 +17,7 @@ pub(in crate::store) fn snapshot_auth<F: File>(bolt: &Bolt<'_, F>) -> Result<Aut
     read_auth(&mut bolt.buckets()?.into_iter().collect())
 }
 
-/// Takes the buckets that are about them.
+/// Removes the three auth buckets from `buckets` and decodes them.
 pub(super) fn read_auth<F: File>(
     buckets: &mut BTreeMap<Bytes, Items<'_, F>>,
 ) -> Result<Auth, F::Error> {
@@ -48,7 +48,7 @@ pub(super) fn read_auth<F: File>(
             let user = Message::read(value.clone())?;
             let roles = Message::repeated(value, 3)?.into_iter().map(text);
             let mut roles = roles.collect::<Result<Vec<_>, _>>()?;
-            // A role that is no more gives nothing.
+            // A role that no longer exists grants nothing.
             roles.retain(|role| role == ROOT || auth.has_role(role));
             roles.sort_unstable();
             roles.dedup();

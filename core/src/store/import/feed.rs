@@ -18,18 +18,19 @@ use crate::store::v3::Pair;
 
 /// The steps that load a snapshot, between `Reset` and `Loaded`.
 pub struct Feed<'a, F> {
-    /// For `Reset`. It is the compacted revision, or the one before if that has deleted keys: a watch
-    /// that starts there gets those events.
+    /// The revision for `Reset`. It is the compacted revision, or the one before if the compacted revision
+    /// deleted keys, so that a watch which starts there still gets the delete events.
     pub base_revision: i64,
     /// The newest revision of the snapshot.
     pub revision: i64,
     compact_revision: i64,
-    /// The revisions and sub-revisions of the base.
+    /// The revision and sub-revision of each version that is live at `base_revision`.
     base: BTreeSet<(i64, i64)>,
-    /// Versions for the deletions of the compacted revision to end, where the file has none left.
+    /// Dummy versions of keys that the compacted revision deletes, where etcd has already removed the real
+    /// ones. A deletion can only be applied to a key that exists.
     placeholders: VecDeque<Pair>,
     items: Items<'a, F>,
-    /// It was read, and belongs to the next step.
+    /// A pair that was read ahead and belongs to the next step.
     next: Option<Pair>,
     is_compacted: bool,
 }
@@ -103,7 +104,7 @@ impl<'a, F: File> Feed<'a, F> {
         })
     }
 
-    /// None after the last one.
+    /// The next step, or None after the last one.
     ///
     /// # Errors
     /// If the file is damaged or cannot be read.

@@ -1,9 +1,8 @@
-//! etcd's file as a state: the counterpart of [`super::export`].
+//! Builds a state from an etcd database or snapshot file. The counterpart of [`super::export`].
 //!
-//! Taken are keys with their history, leases, alarms, users and roles, and how far the history was
-//! compacted. The rest describes the old cluster; whoever founds a new one on the state says who its
-//! members are.
-//! A file is either taken as a whole or refused, with the place of what is wrong.
+//! It imports keys with their history, leases, alarms, users, roles and the compacted revision. The rest of
+//! the file describes the old cluster, so the caller supplies the new membership. A file is either imported
+//! completely or rejected with the offset of the damage.
 
 #![deny(clippy::indexing_slicing, clippy::panic, clippy::as_conversions)]
 
@@ -61,10 +60,10 @@ impl Release {
     }
 }
 
-/// What a file tells beside the state.
+/// The metadata of an etcd database file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Particulars {
-    /// How far the log was applied.
+    /// The index of the last applied entry (etcd's `consistent_index`).
     pub applied_index: u64,
     /// The members, as etcd describes them in JSON. Up to 3.5 they may be those of an older cluster.
     pub members: Vec<Bytes>,
@@ -72,13 +71,13 @@ pub struct Particulars {
     pub removed_members: Vec<Bytes>,
     /// The cluster version, if one was decided.
     pub cluster_version: Option<Release>,
-    /// The file says which release has written it: that is since 3.6.
+    /// Whether the file has a `storageVersion`, which etcd writes since 3.6.
     pub is_versioned: bool,
-    /// The newest compaction that was carried out, or was about to be; -1 if there was none.
+    /// The revision of the newest finished or scheduled compaction, or -1 if there was none.
     compact_revision: i64,
 }
 
-/// Reads what is not in the state.
+/// Reads the file's metadata.
 ///
 /// # Errors
 /// When the file is damaged, or cannot be read.
@@ -101,7 +100,7 @@ pub fn particulars<F: File>(bolt: &Bolt<'_, F>) -> Result<Particulars, F::Error>
                 (b"members_removed", _) => found.removed_members.push(key),
                 (b"cluster", b"clusterVersion") => found.cluster_version = Release::parse(&value),
                 (b"meta" | b"cluster", _) => {}
-                // The others may be long.
+                // Skip the other buckets, which may be large.
                 _ => return Ok(false),
             }
             Ok(true)
@@ -149,8 +148,10 @@ pub fn was_backed_up<F: File>(bolt: &Bolt<'_, F>) -> Result<bool, F::Error> {
     Ok(is_marked)
 }
 
-/// The v2 store that a snapshot of Quorra's holds. None if the file has none, or if an etcd has run on it
-/// since: that carries the bucket along unchanged, with keys and passwords of long ago.
+/// Reads the v2 store from a Quorra snapshot.
+///
+/// Returns None if the file has none, or if etcd has run on the file since. etcd preserves the bucket
+/// unchanged, so its keys and passwords would be stale.
 ///
 /// # Errors
 /// When the file is damaged, or cannot be read.
@@ -172,9 +173,11 @@ pub fn import_v2<F: File>(bolt: &Bolt<'_, F>) -> Result<Option<v2::Store>, F::Er
     Ok(Some(store))
 }
 
-/// Makes a state of a file, with these members and what v2 has; and tells how many keys had a lease that is no more:
-/// they have none. The history counts as compacted to `compact_revision` at least, which may lie
-/// behind it: the next revision comes behind both.
+/// Builds a state from the file, with the given membership and v2 store.
+///
+/// Also returns the number of keys whose lease no longer exists. They are imported without a lease. The
+/// history is compacted to at least `compact_revision`, which may exceed the file's newest revision. The next
+/// write gets a revision above both.
 ///
 /// # Errors
 /// When the file is damaged, or cannot be read.
@@ -226,8 +229,8 @@ pub fn import<F: File>(
     Ok((State::restored((v2, store), particulars, slice_keys), orphans))
 }
 
-/// Whether a write leaves a state as it is, perhaps because it is refused. If not, that is of no use any
-/// more.
+/// Applies a write and returns whether it changed no key, for example because it was rejected. If the result
+/// is false, the state was modified and must be discarded.
 #[deprecated(note = "use `Replay`, which applies the write as etcd does")]
 pub fn leaves_as_it_is(state: &mut State, write: v3::Write, caller: &v3::auth::Caller) -> bool {
     state.alarm_against(&write).is_some()
@@ -235,7 +238,7 @@ pub fn leaves_as_it_is(state: &mut State, write: v3::Write, caller: &v3::auth::C
         || !replay::changes_keys(state, |store| drop(store.apply(write, WorkId(0))))
 }
 
-/// Hands over the pairs of a bucket while more are wanted.
+/// Calls `take` with each pair of a bucket, until it returns false.
 fn each<F: File>(
     mut items: Items<'_, F>,
     mut take: impl FnMut(Bytes, Bytes) -> Result<bool, &'static str>,
@@ -258,7 +261,7 @@ fn read_record(
     let (main, sub, is_tombstone) = read_revision(key)?;
     let pair = Message::read(value)?;
     let key = pair.text(1);
-    // What `etcdutl snapshot restore --bump-revision` leaves behind.
+    // `etcdutl snapshot restore --bump-revision` writes a record with an empty key.
     if key.is_empty() {
         return store.pass(main, sub).map(drop);
     }

@@ -1,4 +1,4 @@
-//! What etcd's file has in its buckets, piece by piece.
+//! Decodes the revision keys and protobuf values in etcd's buckets.
 
 use alloc::vec::Vec;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::codec::{DecodeError, Reader};
 
-/// Main and sub revision, and whether it is that of a tombstone.
+/// Parses a revision key into the main revision, the sub-revision, and whether it marks a tombstone.
 pub(super) fn read_revision(key: &[u8]) -> Result<(i64, i64, bool), &'static str> {
     const SHAPE: &str = "a malformed revision";
     let (main, rest) = key.split_first_chunk().ok_or(SHAPE)?;
@@ -21,8 +21,8 @@ pub(super) fn read_revision(key: &[u8]) -> Result<(i64, i64, bool), &'static str
     if main < 0 || sub < 0 { Err(SHAPE) } else { Ok((main, sub, is_tombstone)) }
 }
 
-/// Fields of a protobuf message that etcd writes into its files: numbers and texts. Those that are
-/// not there are zero and empty; of those that are there twice the last one counts.
+/// The varint and length-delimited fields of a protobuf message in etcd's files. A missing field reads as
+/// zero or empty. If a field occurs more than once, the last value wins.
 #[derive(Clone, Debug)]
 pub struct Message {
     numbers: [Option<u64>; Self::FIELDS],
@@ -30,13 +30,13 @@ pub struct Message {
 }
 
 impl Message {
-    /// One more than the highest field that is looked at.
+    /// Fields with this number or a higher one are ignored.
     const FIELDS: usize = 18;
 
     /// Reads a message.
     ///
     /// # Errors
-    /// When it is none.
+    /// If `bytes` is not a valid protobuf message.
     pub fn read(bytes: Bytes) -> Result<Self, &'static str> {
         let mut message = Self { numbers: Default::default(), texts: Default::default() };
         each_field(bytes, |field, number, text| {
@@ -49,10 +49,10 @@ impl Message {
         Ok(message)
     }
 
-    /// All texts of a field that may be there often.
+    /// All values of a repeated length-delimited field.
     ///
     /// # Errors
-    /// When it is no message.
+    /// If `bytes` is not a valid protobuf message.
     pub fn repeated(bytes: Bytes, wanted: usize) -> Result<Vec<Bytes>, &'static str> {
         let fields = Self::nested(bytes)?.into_iter();
         Ok(fields.filter(|(field, _)| *field == wanted).map(|(_, text)| text).collect())
@@ -72,26 +72,26 @@ impl Message {
         Ok(found)
     }
 
-    /// A number.
+    /// The value of a varint field, or zero if it is missing.
     #[must_use]
     pub fn number(&self, field: usize) -> u64 {
         self.given(field).unwrap_or_default()
     }
 
-    /// A number that may not be there.
+    /// The value of a varint field, or None if it is missing.
     #[must_use]
     pub fn given(&self, field: usize) -> Option<u64> {
         self.numbers.get(field).copied().flatten()
     }
 
-    /// A text.
+    /// The value of a length-delimited field. Empty if it is missing.
     #[must_use]
     pub fn text(&self, field: usize) -> Bytes {
         self.texts.get(field).cloned().unwrap_or_default()
     }
 }
 
-/// Hands over a message's fields: which one, and its number or text.
+/// Calls `take` with each field's number, and its varint or length-delimited value.
 fn each_field(
     bytes: Bytes,
     mut take: impl FnMut(usize, Option<u64>, Bytes),

@@ -1,4 +1,4 @@
-//! What a file holds, without making a state of it: what `snapshot status` tells.
+//! Computes the statistics that `snapshot status` prints, without building a state.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -9,18 +9,18 @@ use crc32c::crc32c_append;
 use super::record::{Message, read_revision};
 use crate::store::bolt::{Bolt, Damage, File};
 
-/// The figures of a file.
+/// The statistics of a snapshot file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Survey {
     /// CRC-32C over the names of all buckets and their pairs.
     pub hash: u32,
-    /// That of the newest record.
+    /// The revision of the newest record.
     pub revision: i64,
-    /// Keys that are alive.
+    /// The number of live keys.
     pub keys: usize,
-    /// Of all pages.
+    /// The total size of all pages.
     pub bytes: u64,
-    /// The release that the file says it is of; empty if it does not.
+    /// The file's `storageVersion`. Empty if it has none.
     pub version: String,
 }
 

@@ -1,4 +1,4 @@
-//! The bytes of an import's commands, and of its progress in a checkpoint.
+//! The encoding of a live import's commands, and of its progress in a checkpoint.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

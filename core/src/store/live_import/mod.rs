@@ -85,10 +85,10 @@ pub struct Origin {
     pub warning: String,
 }
 
-/// See the module.
+/// The replicated progress of a live import.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// How far it is.
+    /// The current phase.
     pub phase: Phase,
     /// The phase that follows `Releasing`.
     pub after_release: Phase,
@@ -165,7 +165,7 @@ pub enum Step {
     },
     /// `finish` has failed.
     Fail {
-        /// Why.
+        /// The error message.
         reason: String,
         /// The copy cannot be trusted, and has to be loaded again.
         reloads: bool,
@@ -192,7 +192,7 @@ impl Command {
         }
     }
 
-    /// Whether it changes the past of the v3 store, and so has to wait until nothing reads that.
+    /// Whether the command rewrites the v3 history, and so must wait until nothing reads that history.
     pub(super) fn changes_past(&self) -> bool {
         matches!(self, Self::Step(_, Step::Reset { .. } | Step::Base(_)))
     }
@@ -308,7 +308,8 @@ impl State {
         }
     }
 
-    /// Whether the step fits the phase. After an error the keys have to be loaded again.
+    /// Applies a step, or returns false if it is not valid in this phase. After an error the keys have to be
+    /// loaded again.
     fn take_step(&mut self, import: &mut Progress, step: Step) -> Result<bool, &'static str> {
         use Phase::{Finishing, Following, Loading, Releasing};
         match (step, import.phase) {

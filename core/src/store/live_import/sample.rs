@@ -1,4 +1,4 @@
-//! Tells the source from a cluster that has its address and its cluster ID, but another history.
+//! Distinguishes the source from a cluster that has its address and cluster ID, but another history.
 //!
 //! etcd derives its cluster ID from its flags, so a wiped or restored cluster keeps it. Its revision can
 //! also grow past the copy's. So some keys of the copy are compared with those of the source.
@@ -16,7 +16,7 @@ const REVISIONS: usize = 16;
 const KEYS_PER_REVISION: usize = 2;
 /// How many keys are taken from the start of the key space. Those are often old.
 const FIRST_KEYS: usize = 32;
-/// No key is added to a sample whose keys have this size.
+/// A sample stops growing once its keys total this many bytes.
 const KEY_BYTES_MAX: usize = 64 << 10;
 
 /// A key at one revision. All numbers are zero if it does not exist.
@@ -41,7 +41,7 @@ pub enum Lineage {
 }
 
 impl Witness {
-    /// A key, and what a store has under it.
+    /// Describes `key`, given the pair that a store has for it, if any.
     #[must_use]
     pub fn new(key: Bytes, found: Option<&Pair>) -> Self {
         match found {

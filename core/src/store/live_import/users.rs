@@ -53,7 +53,7 @@ impl Users {
         }
     }
 
-    /// Reads those of a snapshot.
+    /// Reads the users and roles of a snapshot.
     ///
     /// # Errors
     /// If the file is damaged or cannot be read.
@@ -61,7 +61,7 @@ impl Users {
         snapshot_auth(bolt).map(|auth| Self::of(&auth))
     }
 
-    /// The step that makes them the cluster's.
+    /// The step that replaces the cluster's users and roles with these.
     #[must_use]
     pub fn step(&self) -> Step {
         Step::Auth(self.encoded.clone())
@@ -86,7 +86,8 @@ impl Users {
         self.revision == revision && !(revision == FIRST_CHANGE && self.has_users)
     }
 
-    /// The listed users and roles, with the password hashes of these. A new user has no valid password.
+    /// The users and roles of `listing`, with the password hashes of `self`. A new user has no valid
+    /// password.
     ///
     /// # Errors
     /// If the listing is too large, or has authentication enabled without a user `root`.

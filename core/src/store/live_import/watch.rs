@@ -10,7 +10,8 @@ use super::{Phase, Progress, Witness};
 use crate::store::v3::{Import, LeaseId};
 use crate::store::{State, hash};
 
-/// An import that version 0.2.0 began has none until its cluster is at level 3.
+/// An import's random ID, and the leader's observations of the source. An import begun by version 0.2.0 has
+/// none until its cluster is at level 3.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SourceWatch {

@@ -96,8 +96,8 @@ impl State {
         })
     }
 
-    /// What keeps a write from being carried out, whoever asks for it. Who may compact is asked first
-    /// (etcd).
+    /// The alarm that rejects a write before permissions are checked. For a compaction this is None, because
+    /// etcd checks its permission first.
     pub(crate) fn alarm_against(&self, write: &v3::Write) -> Option<alarm::Kind> {
         let is_compaction = matches!(write, v3::Write::Compact { .. });
         self.alarms().against(write).filter(|_| !is_compaction)
@@ -142,7 +142,7 @@ impl State {
                 self.v3.set_authorship(v3::Authorship { time: self.stamp(), author });
                 self.v3.revoke(lease, expired, work).map_or(Outcome::Later(work), Outcome::V3)
             }
-            // No alarm keeps it from taking effect: a keep-alive may wait for it.
+            // Applied even during an alarm, because a keep-alive may be waiting for it.
             Body::LeaseCheckpoint(checkpoints) => {
                 self.v3.checkpoint_leases(&checkpoints);
                 Outcome::Done
@@ -212,7 +212,7 @@ impl State {
         }
     }
 
-    /// Whose command it is, who may get a number by it.
+    /// The author number of a command's caller. A user is assigned a number at their first write.
     fn author(&mut self, user: &Bytes) -> v3::Author {
         let caller = v3::auth::Caller::decode(user);
         let Some(name) = caller.name() else {
@@ -223,7 +223,7 @@ impl State {
         known.unwrap_or_else(|| Rc::make_mut(&mut self.particulars.authors).add(name))
     }
 
-    /// A member that was removed meanwhile publishes in vain (etcd).
+    /// Records a member's name and client URLs. As in etcd, this does nothing if the member was removed.
     fn publish(&mut self, member: MemberId, name: String, client_urls: Vec<String>) {
         if let Some(member) = self.particulars.membership.members.get_mut(&member) {
             member.name = name;
@@ -232,8 +232,10 @@ impl State {
         }
     }
 
-    /// etcd writes members to hidden nodes of its v2 store. Each such write takes an index: one,
-    /// but two for a removal, which also leaves a node that remembers it.
+    /// Applies a membership change, and advances the v2 index as etcd does.
+    ///
+    /// etcd stores members in hidden v2 nodes, so a change uses one index. A removal uses two, because it
+    /// also creates a node for the removed ID.
     fn change_members(&mut self, change: Change) -> Result<Vec<Member>, MembershipError> {
         let actions: &[_] = match &change {
             Change::Add(_) | Change::AddLearner(..) => &[v2::Action::Create],

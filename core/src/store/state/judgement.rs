@@ -1,15 +1,16 @@
-//! Who may have a command carried out, as of where it stands in the log.
+//! Authorizes commands when they are applied, against the users and roles at that log index.
 //!
-//! Each API has users of its own, and its keys are theirs to guard. What both APIs can change has one
-//! guard at a time, so that nobody gets round the users of one by way of the other:
+//! Each API has its own users, which control access to its keys. Anything that both APIs can change is
+//! authorized by only one of them at a time, so that one API cannot be used to bypass the other's
+//! authentication:
 //!
-//! | changed | v3's users count | only v2's count |
+//! | What changes | v3 auth is enabled | Only v2 auth is enabled |
 //! | --- | --- | --- |
-//! | v3's users and roles | v3's role `root` | v2's role `root` |
-//! | the members | v3's role `root` | v2's role `root` |
-//! | v3's keys and leases, alarms | v3's rights | nobody is asked |
-//! | v2's users and roles | v2's role `root`; v3's, if v2's do not count | v2's role `root` |
-//! | v2's keys | v2's rights, if they count | v2's rights |
+//! | v3 users and roles | v3 role `root` | v2 role `root` |
+//! | membership | v3 role `root` | v2 role `root` |
+//! | v3 keys and leases, alarms | v3 permissions | no check |
+//! | v2 users and roles | v2 role `root`; v3's if v2 auth is disabled | v2 role `root` |
+//! | v2 keys | v2 permissions, if v2 auth is enabled | v2 permissions |
 
 use bytes::Bytes;
 
@@ -21,11 +22,12 @@ use crate::store::v3::auth::{Access as V3Access, Caller, Refusal};
 use crate::store::v3::{self, Op, Put, Write};
 
 impl State {
-    /// Refuses a command that whoever asks may not have carried out.
+    /// Rejects a command if its caller lacks the required permission.
     pub(super) fn judge(&self, body: &Body, user: &Bytes) -> Result<(), Outcome> {
         match body.guard() {
             Guard::V2Keys(write) if !Bug::UnjudgedWrite.is_planted() => {
-                // Whoever was not asked for a name counts as a guest, if that matters by now.
+                // A write proposed while authentication was disabled has no claim. If authentication is
+                // enabled by now, the write gets the guest role's permissions.
                 let claim = Claim::decode(user);
                 let judged = self.v2.authorize(claim.as_ref(), write.path(), Access::Write);
                 judged.map_err(|error| Outcome::V2(Err(error)))
@@ -45,7 +47,7 @@ impl State {
         }
     }
 
-    /// Whether the caller passes a guard, while v3's users count.
+    /// Checks that the caller has the permission that `guard` requires, while v3 auth is enabled.
     pub(crate) fn judge_v3(&self, guard: Guard<'_>, caller: &Caller) -> Result<(), Refusal> {
         let auth = self.v3_auth();
         match guard {
@@ -57,8 +59,8 @@ impl State {
         }
     }
 
-    /// The members have one guard: v3's users, or v2's if those do not count. A member that begins again
-    /// alone asks nobody.
+    /// Authorizes a membership change by v3 auth if it is enabled, and otherwise by v2 auth. A member's own
+    /// change, as with `--force-new-cluster`, is always allowed.
     fn judge_members(&self, user: &Bytes) -> Result<(), Outcome> {
         if Caller::decode(user) == Caller::Member {
             return Ok(());
@@ -78,9 +80,11 @@ impl State {
         if permitted { Ok(()) } else { Err(not_permitted()) }
     }
 
-    /// Whether a command can only be judged once all removals are carried out: a lease may seem to
-    /// have keys until then that it has not, and how long that takes differs from member to member.
-    /// Some steps of a live import also wait, until nothing reads the history.
+    /// Whether a command must wait for background work before it is applied.
+    ///
+    /// A permission check on a lease's keys waits for pending deletions. Until they finish, deleted keys can
+    /// still appear attached, and members finish at different times, so their results could differ. Some
+    /// steps of a live import also wait, until nothing reads the history.
     #[must_use]
     pub fn has_to_wait(&self, payload: &Bytes) -> bool {
         if self.is_importing() && !self.v3.is_at_rest() {

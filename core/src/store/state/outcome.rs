@@ -1,4 +1,4 @@
-//! What has come of a command.
+//! The results of applying a command.
 
 use alloc::boxed::Box;
 use alloc::rc::Rc;
@@ -13,55 +13,55 @@ use crate::store::command::{Body, Identity};
 use crate::store::membership::{Member, MembershipError};
 use crate::store::{downgrade, v2, v3};
 
-/// Names a command or read that is worked off in slices. Never reused.
+/// Identifies a command or read that runs in slices. Never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WorkId(pub u64);
 
 /// What a command did, or why it did nothing: the same on every member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Of a v2 write or read.
+    /// The result of a v2 write or read.
     V2(Result<Rc<v2::Event>, v2::Error>),
-    /// Of a large v2 read: the listing that tells it.
+    /// The listing that streams the result of a large v2 read.
     V2Listing(Box<v2::Listing>),
-    /// Of a change of v2 users and roles.
+    /// The result of a change of v2 users and roles.
     V2Auth(Result<v2::auth::Changed, v2::auth::ChangeError>),
-    /// Of a v3 write.
+    /// The result of a v3 write or read.
     V3(Result<v3::Answer, v3::Error>),
-    /// Of a change of v3 users and roles, or a login, that was not refused.
+    /// The result of a successful v3 login, or change of v3 users and roles.
     V3Auth(v3::auth::Information),
-    /// Of a v3 write that an alarm forbids.
+    /// An alarm has rejected a v3 write.
     Alarmed(alarm::Kind),
-    /// Of a write before a live import is finished.
+    /// A write was rejected because a live import is not finished.
     Importing,
-    /// Of what operators change of the cluster as a whole.
+    /// The result of an alarm or downgrade request.
     Maintenance(Maintenance),
     /// A lease was granted.
     LeaseGranted {
-        /// Its name.
+        /// The lease ID.
         lease: v3::LeaseId,
-        /// How long it lives, in seconds.
+        /// The TTL in seconds.
         ttl: u64,
     },
-    /// Of a change of the membership: the members after it.
+    /// The result of a membership change: the new member list.
     Members(Result<Vec<Member>, MembershipError>),
-    /// Of what has nothing to say.
+    /// The command has no result to report.
     Done,
-    /// It took effect, but its answer is still being worked out; see [`super::State::work`].
+    /// The operation continues in slices, and [`super::State::work`] returns its result.
     Later(WorkId),
 }
 
-/// What operators are told of the cluster as a whole. The replica hands it on as it is.
+/// The result of a cluster-wide maintenance request. The replica passes it on unchanged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Maintenance {
     /// The alarms that were asked for, or the one that was changed.
     Alarms(Vec<Alarm>),
-    /// Whether the way back to the release before was changed, or could be taken.
+    /// The result of validating, beginning or canceling a downgrade.
     Downgrade(Result<(), downgrade::DowngradeError>),
 }
 
 impl Outcome {
-    /// As etcd counts it.
+    /// Whether etcd would count the command as successfully applied.
     pub(crate) fn has_succeeded(&self) -> bool {
         match self {
             Self::V3(Err(error)) => *error == v3::Error::Compacted,
@@ -80,8 +80,8 @@ impl Outcome {
         }
     }
 
-    /// How much of the store its answer quotes, in bytes: few bytes may change a large value, and are told what
-    /// it was.
+    /// The number of bytes of v2 values in the response. A small request can have a large response, because
+    /// that includes the previous value.
     #[must_use]
     pub fn quoted_bytes(&self) -> usize {
         match self {
@@ -102,36 +102,38 @@ impl Outcome {
 /// An applied entry.
 #[derive(Clone, Debug)]
 pub struct Applied {
-    /// Whose command it was; none for an empty entry.
+    /// The identity of the proposal. None for an empty entry.
     pub identity: Option<Identity>,
-    /// See there.
+    /// The command's result.
     pub outcome: Outcome,
     /// The configuration after it, for a configuration entry.
     pub configuration: Option<Configuration>,
-    /// How many directories it may have passed or made: a short key can be deep.
+    /// How many v2 directories the command may have visited or created. This measures its cost, because even
+    /// a short path can be deeply nested.
     pub directories: usize,
     /// The lease that it has granted or revoked.
     pub lease: Option<v3::LeaseId>,
-    /// What etcd calls it, if it is a command of v3's API.
+    /// etcd's name for the operation, if it is a v3 command.
     pub operation: Option<&'static str>,
-    /// What it did to those who are logged in.
+    /// The command's effect on v3 auth tokens.
     pub session: Option<Session>,
     /// The command, if it has changed members, users, roles or alarms, or compacted the history.
     pub administered: Option<Box<Body>>,
 }
 
-/// What a command does to those who are logged in.
+/// A command's effect on v3 auth tokens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Session {
-    /// A v3 user is known by this token from now on, as long as his password has this mark.
+    /// A token was issued. It authenticates the user only while the user's password has the fingerprint
+    /// `mark`.
     Begun {
-        /// See there.
+        /// The new token.
         token: String,
-        /// Who.
+        /// The user's name.
         user: String,
         /// See [`v3::auth::User::mark`].
         mark: u64,
     },
-    /// Nobody is known any more.
+    /// All tokens are invalid, because authentication was disabled.
     AllEnded,
 }

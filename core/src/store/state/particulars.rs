@@ -1,4 +1,4 @@
-//! What is replicated beside the stores: small, and written whole into a checkpoint's header.
+//! Replicated cluster metadata. It is small, and is written all at once at the start of a checkpoint.
 //!
 //! The hash, the checkpoint writer, a restore and the comparison each destructure it without `..`, so a
 //! new field does not compile until all four say what becomes of it.
@@ -27,20 +27,20 @@ use crate::store::v3::auth::Auth;
 use crate::store::{command, hash};
 use crate::time::WallTime;
 
-/// See the module.
+/// Everything that is replicated apart from the two stores.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::store) struct Particulars {
     pub(in crate::store) membership: Membership,
     pub(in crate::store) cluster_version: Option<String>,
-    /// Of the newest command. Leaders keep time going: whoever leads goes on from the last one's.
+    /// The timestamp of the newest command. A new leader continues the cluster's time from it.
     pub(in crate::store) stamp: WallTime,
     pub(in crate::store) cluster_key: Option<PeerKey>,
     /// Stored in a checkpoint chunk of its own, from level 3 on. No part of the hash.
     pub(in crate::store) lineage: Option<Lineage>,
     /// Stored like the lineage.
     pub(in crate::store) backup: Option<Box<backup::Record>>,
-    /// The start in which each member published itself last. No part of the hash: checkpoints of
-    /// earlier builds lack it.
+    /// The incarnation in which each member last published its name and client URLs. Not hashed, because
+    /// checkpoints of earlier versions lack it.
     pub(in crate::store) published_in: BTreeMap<MemberId, Incarnation>,
     pub(in crate::store) alarms: Alarms,
     /// Stored in a checkpoint chunk of its own, unless it is empty.
@@ -92,19 +92,19 @@ impl State {
         &self.particulars.client_limits
     }
 
-    /// The way back to the release before, if the cluster is on it.
+    /// The downgrade that is in progress, if any.
     #[must_use]
     pub fn downgrade(&self) -> &Downgrade {
         &self.particulars.downgrade
     }
 
-    /// Who votes and who learns, by the membership.
+    /// The Raft configuration: the IDs of voters and learners.
     #[must_use]
     pub fn configuration(&self) -> Configuration {
         self.particulars.membership.configuration()
     }
 
-    /// The start in which a member last told the cluster where clients reach it, if it did.
+    /// The incarnation in which a member last published its name and client URLs, if it ever has.
     #[must_use]
     pub fn published_in(&self, member: MemberId) -> Option<Incarnation> {
         self.particulars.published_in.get(&member).copied()
@@ -116,13 +116,13 @@ impl State {
         self.particulars.cluster_version.as_deref()
     }
 
-    /// By which members know each other, once a leader has drawn it.
+    /// The key with which members authenticate each other, once a leader has generated it.
     #[must_use]
     pub fn cluster_key(&self) -> Option<&PeerKey> {
         self.particulars.cluster_key.as_ref()
     }
 
-    /// The history that this state belongs to, once its first leader has drawn the cluster key.
+    /// The history that this state belongs to, once its first leader has generated the cluster key.
     #[must_use]
     pub fn history(&self) -> Option<History> {
         let (key, lineage) = (self.cluster_key()?, self.particulars.lineage);
@@ -151,7 +151,7 @@ impl State {
         &self.particulars.auth
     }
 
-    /// Everybody who has ever changed something in the v3 store.
+    /// The names of the users who have written to the v3 store.
     #[must_use]
     pub fn authors(&self) -> &Authors {
         &self.particulars.authors
@@ -169,7 +169,7 @@ impl State {
 }
 
 impl Particulars {
-    /// Their share of the state's hash.
+    /// The metadata's part of the state hash.
     pub(super) fn hash(&self) -> u64 {
         let Self {
             membership,
@@ -205,7 +205,7 @@ impl Particulars {
         parts.into_iter().fold(0, u64::wrapping_add)
     }
 
-    /// Their own layout, in checkpoints.
+    /// Encodes the fields that are stored in a checkpoint's header.
     pub(in crate::store) fn write(&self, out: &mut impl Write) {
         out.put_u64(self.membership.cluster.0);
         out.put_count(self.membership.members.len());
@@ -230,10 +230,11 @@ impl Particulars {
         }
     }
 
-    /// The counterpart of [`Self::write`]. A checkpoint of version 1 ends with the stamp, one of
-    /// version 2 has no alarms, and one of version 3 no way back; what is left in the reader at the
-    /// end is the key, if there is one.
-    /// v3's users, and who has changed something, have chunks of their own.
+    /// The counterpart of [`Self::write`].
+    ///
+    /// Version 1 ends with the stamp, version 2 has no alarms, and version 3 has no downgrade target. Any
+    /// bytes left at the end are the cluster key. Fields that have their own chunks, such as v3 users and
+    /// authors, get their defaults.
     pub(in crate::store) fn read(reader: &mut Reader, version: u8) -> Result<Self, DecodeError> {
         let mut membership =
             Membership { cluster: ClusterId(reader.u64()?), ..Membership::default() };
