@@ -1,4 +1,4 @@
-//! One command at work on a store: what each write does, in etcd's order of checks.
+//! Applies one v2 write to the store. Checks run in the same order as in etcd.
 
 use alloc::boxed::Box;
 use alloc::format;
@@ -12,15 +12,15 @@ use super::tree::{Content, DirectoryId, Node, Walk};
 use super::{Path, Store};
 use crate::time::WallTime;
 
-/// 2000-01-01. A set or create takes an expiration before it for none, as in etcd; a TTL whose
-/// nanoseconds overflow leads there.
+/// 2000-01-01. As in etcd, a set or create treats an earlier expiration as none. Such a time results from a
+/// TTL whose nanoseconds overflow.
 const EXPIRATION_MIN: WallTime = WallTime(946_684_800_000_000_000);
 
 /// A store and the leader's stamp of the command.
 ///
 /// # Invariants
-/// - A refusal comes before the first change.
-/// - Each change takes one index and makes one event.
+/// - A write is rejected before it modifies anything, or not at all.
+/// - Each change takes one index and produces one event.
 pub(super) struct Change<'a> {
     store: &'a mut Store,
     stamp: WallTime,
@@ -136,7 +136,7 @@ impl<'a> Change<'a> {
         let value = node.value().map(|_| kept.unwrap_or_else(|| copy(value)));
         let replacement = match (&value, node) {
             (Some(value), _) => file(value, time, index, node.created_index),
-            // The event tells the new index, but the directory keeps its old one, as in etcd.
+            // The event reports the new index, but the directory keeps its old one, as in etcd.
             (None, directory) => Node { expiration: time, ..directory.clone() },
         };
         self.store.tree.replace(path, parent, replacement);
@@ -206,7 +206,7 @@ impl<'a> Change<'a> {
         Ok(self.remove(Action::CompareAndDelete, parent, previous))
     }
 
-    /// Removes a node with all below it, and tells those who watched any of it.
+    /// Removes a node and its subtree, and notifies the watchers of all removed nodes.
     pub(super) fn remove(
         &mut self,
         action: Action,
@@ -229,7 +229,7 @@ impl<'a> Change<'a> {
         for watched in &below {
             self.store.watchers.notify_removed(watched, &event);
         }
-        // Watchers of exactly this key hear of it here and again below, as in etcd.
+        // As in etcd, watchers of exactly this key are notified twice: here and in `publish`.
         self.store.watchers.notify_removed(path.as_bytes(), &event);
         self.publish(&event);
         event

@@ -1,13 +1,12 @@
-//! The store, written down while it goes on changing, and read back.
+//! Writes the v2 store to a checkpoint while it accepts writes, and loads it back.
 //!
-//! A checkpoint is the store as it was when [`Store::begin_checkpoint`] was called, handed out in
-//! items as fast as the disk takes them. Nothing is copied for it at once: a node that changes
-//! before the cursor has passed it leaves its old state behind (a *preimage*), and the cursor
-//! takes that instead.
+//! A checkpoint holds the store as of the call to [`Store::begin_checkpoint`]. It is produced item by item,
+//! as fast as the disk accepts it. Nodes are copied on write: if one changes before the cursor has passed it,
+//! its old state (a *preimage*) is saved, and the cursor reads that instead.
 //!
-//! Values may be large, and a past event shows two: its node's, and the one that this took the
-//! place of. The latter is mostly the value of an earlier event, and is written as that event's
-//! index. Read back, events and nodes share their values again, as they did before.
+//! Values may be large, and an event in the history has two: the new value and the previous one. The previous
+//! value usually belongs to an earlier event, and is then written as a reference to that event's index. After
+//! loading, events and nodes share the memory of their values again.
 //!
 //! [`Store::begin_checkpoint`]: super::Store::begin_checkpoint
 
@@ -29,19 +28,20 @@ use crate::time::WallTime;
 const ITEM_HEADER: u8 = 1;
 const ITEM_SLOT: u8 = 2;
 const ITEM_NODE: u8 = 3;
-/// A user, a role, or whether they count. Checkpoints from before there were any have none.
+/// A user, a role, or whether authentication is enabled. Checkpoints that predate v2 auth have none.
 const ITEM_AUTH: u8 = 4;
 
-/// Where the value of an event's node is: there is none, it follows, or it is that of the event
-/// which the node was last modified by. Checkpoints of version 1 do not have the last.
+/// How the value of an event's node is stored: not at all, inline, or as a reference to the event at the
+/// node's modified index. Checkpoints of version 1 have no references.
 const VALUE_NONE: u8 = 0;
 const VALUE_HERE: u8 = 1;
 const VALUE_KNOWN: u8 = 2;
 
-/// No honest index or number of a directory comes near this, so counting on cannot overflow.
+/// The largest index or directory number that is accepted. No real store comes near it, and the margin keeps
+/// later increments from overflowing.
 const NUMBER_MAX: u64 = u64::MAX / 2;
 
-/// What is written down beside the nodes.
+/// The progress through the items that precede the nodes: header, users and roles, and event history.
 #[derive(Debug)]
 pub(super) struct Cursor {
     index: u64,
@@ -64,8 +64,8 @@ impl Cursor {
         Self { index, last_directory, records, known: BTreeSet::new(), slots, begun: false }
     }
 
-    /// Writes the header once, then users and roles, then the slots of the history: one of them.
-    /// False when there are no more.
+    /// Writes one item, or returns false if none is left. The header comes first, then users and roles, then
+    /// the slots of the history.
     pub(super) fn next_item(&mut self, out: &mut impl Write) -> bool {
         if !self.begun {
             self.begun = true;
@@ -90,7 +90,7 @@ impl Cursor {
     }
 }
 
-/// Writes the node at a place.
+/// Writes a node and its key in the tree's map.
 pub(super) fn put_node(key: &[u8], node: &Node, out: &mut impl Write) {
     put_node_head(key, node, out);
     if let Some(value) = node.value() {
@@ -98,7 +98,7 @@ pub(super) fn put_node(key: &[u8], node: &Node, out: &mut impl Write) {
     }
 }
 
-/// The same up to the bytes of a file's value, which have to follow.
+/// Like `put_node`, but without the bytes of a file's value, which the caller must append.
 pub(super) fn put_node_head(key: &[u8], node: &Node, out: &mut impl Write) {
     out.put_byte(ITEM_NODE);
     out.put_block(key);
@@ -129,14 +129,14 @@ pub struct Loader {
 }
 
 impl Loader {
-    /// A loader that wants the first item.
+    /// Creates a loader that expects the first item.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The same, but it keeps neither files nor values: the store that it makes has an index and a
-    /// hash, and is good for nothing else.
+    /// Like `new`, but the loader keeps neither files nor values. The resulting store has the right index and
+    /// hash, but cannot serve keys.
     #[must_use]
     pub fn verifying() -> Self {
         Self { verifies: true, ..Self::default() }
@@ -200,7 +200,7 @@ impl Loader {
         Self { history, last_slot: Some(self.index), ..self }.finish()
     }
 
-    /// The store.
+    /// Returns the loaded store.
     ///
     /// # Errors
     /// When items are missing.
@@ -215,7 +215,7 @@ impl Loader {
     }
 }
 
-/// What the store goes on counting from.
+/// Reads an index or directory number that the store will continue to increment.
 fn number(items: &mut Reader) -> Result<u64, DecodeError> {
     match items.u64()? {
         number if number <= NUMBER_MAX => Ok(number),
@@ -241,7 +241,7 @@ fn node(items: &mut Reader, history: &History) -> Result<(Key, Node), DecodeErro
     Ok((key, Node { content, expiration, modified_index, created_index }))
 }
 
-/// `known` are the indices whose values a reader has by now.
+/// Writes an event. `known` holds the indexes of the events already written with a value.
 fn put_event(event: &Event, known: &BTreeSet<u64>, out: &mut impl Write) {
     out.put_byte(action_number(event.action));
     out.put_varint(event.index);
@@ -264,15 +264,15 @@ fn event(items: &mut Reader, history: &History) -> Result<Event, DecodeError> {
     let refresh = items.flag()?;
     let node = view(items, history)?;
     let mut previous = if items.flag()? { Some(Box::new(view(items, history)?)) } else { None };
-    // They shared one copy when the event was made.
+    // Share one copy of the path between both nodes, as the original event did.
     if let Some(previous) = previous.as_mut().filter(|previous| previous.path == node.path) {
         previous.path = node.path.clone();
     }
     Ok(Event { action, node, previous, index, at, created, refresh })
 }
 
-/// Writes a view as events have them: without entries. `is_known` if the event that gave the node
-/// its value was written before.
+/// Writes an event's node, which never lists children. If `is_known`, the event that set its value was
+/// already written, so the value is stored as a reference.
 fn put_view(view: &NodeView, is_known: bool, out: &mut impl Write) {
     assert!(view.nodes.is_empty(), "events show no entries");
     out.put_block(view.path.as_bytes());

@@ -1,11 +1,11 @@
-//! The store of one moment as a stream of bytes, for a snapshot.
+//! A point-in-time copy of the v2 store as a byte stream, for snapshot files.
 //!
 //! ```text
 //! version (1)  the store's hash (8)  items as in a checkpoint, without past events
 //! ```
 //!
-//! Unlike a checkpoint it only reads the store, and there may be many at a time. **The invariant**: it
-//! gives the same bytes each time that it is read from its start, whatever has changed since.
+//! Unlike a checkpoint, a dump needs only a shared reference to the store, and several can run at once.
+//! **Invariant**: every read from the start yields the same bytes, whatever has changed in the store since.
 
 use alloc::borrow::ToOwned;
 use alloc::vec::Vec;
@@ -18,25 +18,26 @@ use super::tree::Hold;
 use crate::codec::{DecodeError, Reader, Write};
 use crate::format::V2_DUMP_VERSION as VERSION;
 
-/// A store as it was, and how far it was read.
+/// A point-in-time view of a store, with a read position.
 #[derive(Debug)]
 pub(in crate::store) struct Dump {
     hold: Hold,
     /// All that comes before the first node.
     head: Bytes,
-    /// The place that was visited last; empty before the first.
+    /// The map key that was visited last. Empty before the first.
     place: Vec<u8>,
-    /// What comes before the next place. A value is shared with the store, however large it is.
+    /// Output that is pending before the next node. A value is shared with the store rather than copied.
     unread: [Bytes; 2],
 }
 
 impl Dump {
-    /// Of a store as it is now. None for the moment, while a removed directory is being swept.
+    /// Begins a dump of the store as it is now. Returns None while a removed directory is still being freed,
+    /// so try again later.
     pub(in crate::store) fn of(store: &Store) -> Option<Self> {
         let hold = store.tree.hold()?;
         let mut head = Vec::from([VERSION]);
         head.put_u64(store.hash());
-        // A history ends at its store's index.
+        // The loader requires the history to end at the store's index, so write one empty slot.
         let slots = (store.index > 0).then_some((store.index, None)).into_iter().collect();
         let mut cursor = Cursor::new(store.index, store.tree.last_directory(), &store.auth, slots);
         while cursor.next_item(&mut head) {}
@@ -44,12 +45,12 @@ impl Dump {
         Some(Self { hold, unread: [head.clone(), Bytes::new()], head, place: Vec::new() })
     }
 
-    /// Whether the store still knows its moment. If not, it cannot be read on.
+    /// Whether the store still retains this dump's view. If not, reading cannot continue.
     pub(in crate::store) fn is_of(&self, store: &Store) -> bool {
         store.tree.past().is_held_by(&self.hold)
     }
 
-    /// What it has copied, in bytes: users and roles.
+    /// The size of the data that the dump has copied, which is mostly users and roles.
     pub(in crate::store) fn held_bytes(&self) -> usize {
         self.head.len()
     }
@@ -87,10 +88,10 @@ impl Dump {
         }
     }
 
-    /// The store that a whole dump is of.
+    /// Loads a store from a complete dump.
     ///
     /// # Errors
-    /// When the bytes are not those that were written.
+    /// If the dump is corrupt or has an unknown version.
     pub(in crate::store) fn load(bytes: Bytes) -> Result<Store, DecodeError> {
         let (mut reader, mut loader) = (Reader::new(bytes), Loader::new());
         if reader.u8()? != VERSION {

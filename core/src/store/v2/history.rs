@@ -1,12 +1,11 @@
 //! The window of past events that a watch can begin in.
 //!
-//! One slot for each of the last indices (etcd: a thousand), so that an index addresses its slot
-//! directly. A refresh has a slot, but no watcher hears it; an index that was taken without a
-//! visible node (a change of membership, say) has an empty one.
+//! There is one slot for each recent index (1,000 in etcd), so an index addresses its slot directly. A TTL
+//! refresh has a slot, but is not delivered to watchers. An index that changed no visible node, such as that
+//! of a membership change, has an empty slot.
 //!
-//! A thousand events of ten megabytes each would take ten gigabytes, which no deletion gives back. So
-//! the window is narrower where values are that large: a watch that begins before it hears what it
-//! hears of every event that is too old.
+//! A thousand events of 10 MB each would take 10 GB, which deleting keys would not free. So the window is
+//! also limited in bytes. A watch that starts before it gets the usual error that the history was cleared.
 
 use alloc::collections::VecDeque;
 use alloc::format;
@@ -38,7 +37,7 @@ impl Default for History {
 }
 
 impl History {
-    /// Keeps that many slots from now on.
+    /// Sets the number of slots, and drops the oldest ones that exceed it or the byte limit.
     pub(super) fn keep(&mut self, capacity: usize) {
         assert!(capacity > 0, "the present event is kept");
         self.capacity = capacity;
@@ -48,7 +47,7 @@ impl History {
         self.trim(V2_HISTORY_BYTES_MAX);
     }
 
-    /// Forgets the oldest until the rest take so many bytes, or one is left.
+    /// Drops the oldest slots until the rest fit in `bytes_max`, or only one is left.
     pub(super) fn trim(&mut self, bytes_max: usize) {
         while self.bytes > bytes_max && self.slots.len() > 1 {
             self.forget();
@@ -73,14 +72,14 @@ impl History {
         }
     }
 
-    /// Adds what took the next index.
+    /// Appends the slot for the next index, and enforces the byte limit.
     pub(super) fn push(&mut self, index: u64, event: Option<Rc<Event>>) {
         self.load(index, event);
         self.trim(V2_HISTORY_BYTES_MAX);
     }
 
-    /// The same of a checkpoint: what follows may refer to any slot that it has. [`Self::keep`] comes
-    /// last.
+    /// Appends a slot from a checkpoint, ignoring the byte limit because later items may refer to any of its
+    /// slots. Call [`Self::keep`] after loading.
     pub(super) fn load(&mut self, index: u64, event: Option<Rc<Event>>) {
         if self.slots.is_empty() {
             self.oldest = index;
@@ -94,13 +93,13 @@ impl History {
         assert!(self.slots.len() <= self.capacity, "the window is bounded");
     }
 
-    /// The first event at or behind `since` that the watch is for; none if there is none yet.
+    /// The first event at or after `since` that matches the watch, if there is one yet.
     ///
     /// Hidden keys are not left out here, and the removal of a directory matches by plain string
     /// prefix: a watch on `/dirty` finds the removal of `/dir`. Both as in etcd.
     ///
     /// # Errors
-    /// When the window begins behind `since`. The error's index is `index`, the present one.
+    /// If `since` precedes the window. The error reports `index`, the store's current index.
     pub(super) fn find(
         &self,
         watch: &Watch,
@@ -122,8 +121,7 @@ impl History {
         self.slots.get(place)?.as_ref()?.node.value.clone()
     }
 
-    /// The newest slots whose events take so many bytes together, and one at least, each with its
-    /// index.
+    /// The newest slots whose events fit in `bytes_max`, but at least one, each with its index.
     pub(super) fn newest(&self, bytes_max: usize) -> VecDeque<(u64, Option<Rc<Event>>)> {
         let mut bytes = 0_usize;
         let fits = self.slots.iter().rev().take_while(|slot| {
@@ -136,13 +134,13 @@ impl History {
         (self.oldest..).zip(self.slots.iter().cloned()).skip(skipped).collect()
     }
 
-    /// The index behind the last slot.
+    /// The index after the last slot.
     fn end(&self) -> u64 {
         self.oldest + self.slots.len() as u64
     }
 }
 
-/// The key and the values that an event shows.
+/// The size of an event's key and values.
 fn event_bytes(event: &Event) -> usize {
     let views = [Some(&event.node), event.previous.as_deref()];
     let values = views.into_iter().flatten().filter_map(|view| view.value.as_ref());

@@ -1,4 +1,4 @@
-//! A store made of another one's nodes, with the indices and the time to live that they had.
+//! Builds a v2 store from imported nodes, preserving their indexes and expiration times.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::rc::Rc;
@@ -13,14 +13,14 @@ use super::{Event, Store};
 use crate::limits::V2_HISTORY_EVENTS;
 use crate::time::WallTime;
 
-/// A node as it was, with all below it.
+/// A node to import, with its subtree.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     /// Its name in its directory.
     pub name: Bytes,
     /// None for a directory.
     pub value: Option<Bytes>,
-    /// When its time is up.
+    /// When the node expires.
     pub expiration: Option<WallTime>,
     /// The index that last changed it.
     pub modified_index: u64,
@@ -31,16 +31,16 @@ pub struct Entry {
 }
 
 impl Store {
-    /// The store at this index that holds these nodes. What has happened before is not known.
+    /// Builds a store at `index` that holds these nodes and has no past events.
     ///
     /// # Errors
-    /// When no store can hold them.
+    /// If an index is out of range, or a name is invalid or duplicated.
     pub fn of(index: u64, entries: Vec<Entry>) -> Result<Self, &'static str> {
         if index > u64::MAX / 2 {
             return Err("a v2 index or counter is out of range");
         }
         let mut tree = Builder::new(DirectoryId(directories(&entries)));
-        // Directories are numbered as they are met, level by level: so places ascend.
+        // Number the directories breadth-first, so that map keys ascend as the builder requires.
         let (mut waiting, mut last) = (VecDeque::from([(DirectoryId::ROOT, entries)]), 0);
         while let Some((parent, mut entries)) = waiting.pop_front() {
             entries.sort_by(|one, other| one.name.cmp(&other.name));

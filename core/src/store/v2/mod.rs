@@ -1,30 +1,30 @@
 //! The v2 store: a tree of files and directories under one index.
 //!
-//! Every successful change takes the next index and makes one [`Event`]: the answer to its
-//! writer, a slot of the history, and what watchers hear. Refusals and reads take none. Members
-//! that apply the same commands with the same stamps have the same nodes, indices and events;
-//! time enters only by the leader's stamp of a command, never by a clock here.
+//! Every successful write takes the next index and produces one [`Event`], which serves as the response, the
+//! history entry and the watch notification. Rejected writes and reads take no index. Members that apply the
+//! same commands have the same nodes, indexes and events. The store reads no clock: its only source of time
+//! is the leader's timestamp in each command.
 //!
-//! | part | is |
+//! | Part | Purpose |
 //! | --- | --- |
-//! | [`Path`] | a cleaned key |
-//! | [`Write`], [`Get`], [`Watch`] | what can be asked, see `request` |
-//! | `change` | what each write does |
-//! | `tree` | the nodes, in one ordered map; what they were, for listings |
-//! | `reading` | answers to reads: small ones whole, large ones told bit by bit |
-//! | `history` | the last thousand events, for watches that begin in the past |
-//! | `watchers` | who is told of an event as it happens |
-//! | `checkpoint` | the store written down while it changes, and read back |
+//! | [`Path`] | a normalized key |
+//! | [`Write`], [`Get`], [`Watch`] | the requests, see `request` |
+//! | `change` | applies writes |
+//! | `tree` | the nodes, in one ordered map, and their old versions for listings |
+//! | `reading` | serves reads: small ones at once, large ones as a stream |
+//! | `history` | the last thousand events, for watches that start at a past index |
+//! | `watchers` | delivers new events to watches |
+//! | `checkpoint` | writes and loads checkpoints |
 //! | [`Statistics`] | counters of this member, outside the replicated state |
 //!
-//! Semantics are etcd 3.4's, quirks included; where one looks wrong, the comment beside it names
-//! it. **Bounded work**: a removed directory leaves the state at once and memory in slices
-//! ([`Store::work`]); expiry is done in slices ([`Store::expire`]), and so are large reads, which
-//! show one moment while the store goes on changing ([`Store::list`]).
+//! Semantics are etcd 3.4's, including its quirks, which comments point out where they look like bugs.
+//! **Bounded work**: a removed directory disappears at once, but its memory is freed in slices
+//! ([`Store::work`]). Expiry also runs in slices ([`Store::expire`]), as do large reads, which see a
+//! point-in-time view while writes continue ([`Store::list`]).
 //!
-//! What etcd keeps in hidden trees beside the keys is no part of the tree here, but takes the same
-//! indices: users and roles ([`auth`]) are a struct of the store; membership and the cluster's
-//! version live elsewhere, and [`Store::touch`] is called for them.
+//! etcd keeps users, roles, members and the cluster version in hidden v2 directories. Here they are outside
+//! the tree, but changing them advances the index as in etcd. Users and roles ([`auth`]) are a field of the
+//! store. Members and the cluster version are stored elsewhere, and their changes call [`Store::touch`].
 
 pub mod auth;
 mod change;
@@ -65,7 +65,7 @@ use history::History;
 use tree::{Content, Tree, Walk};
 use watchers::Watchers;
 
-/// The nodes, their history, and those who watch them.
+/// The v2 nodes, their event history and their watchers.
 ///
 /// # Invariants
 /// - The index only grows, by one for each slot of the history.
@@ -79,7 +79,7 @@ pub struct Store {
     auth: Auth,
     watchers: Watchers,
     statistics: Statistics,
-    /// Beside the other statistics: whoever only reads counts, too.
+    /// Separate from `statistics`, so that a read can be counted through a shared reference.
     gets: Cell<Tally>,
     cursor: Option<Cursor>,
 }
@@ -177,7 +177,7 @@ impl Store {
         self.index
     }
 
-    /// The same for a change that etcd keeps in nodes of its own, which count as written like this.
+    /// Like `touch`, for a change that etcd writes to hidden nodes. The statistics count it as `action`.
     pub fn touch_as(&mut self, action: Action) -> u64 {
         self.statistics.count_own(action);
         self.touch()
@@ -189,7 +189,7 @@ impl Store {
         self.index.saturating_sub(self.history.empty_slots())
     }
 
-    /// How many watchers the last writes have looked at, since this was asked last.
+    /// Returns and resets the number of watchers that writes have visited.
     pub(crate) fn take_visited(&mut self) -> usize {
         self.watchers.take_visited()
     }
@@ -197,7 +197,7 @@ impl Store {
     /// Carries out a write that the leader stamped with this time.
     ///
     /// # Errors
-    /// What etcd refuses; nothing has changed then but the statistics.
+    /// If etcd would reject the write. Only the statistics have changed then.
     pub fn apply(&mut self, write: &Write, stamp: WallTime) -> Result<Rc<Event>, Error> {
         let outcome = Change::new(self, stamp).apply(write);
         let refusal = outcome.as_ref().err().map(|error| error.kind);
@@ -205,9 +205,10 @@ impl Store {
         outcome
     }
 
-    /// Removes nodes whose time is up at `cutoff`, the earliest first, each with an index and an
-    /// event of its own. Visits at most `budget` of them; whether it is done. No other command
-    /// may be applied in between.
+    /// Removes nodes that have expired at `cutoff`, earliest first, each with its own index and event.
+    ///
+    /// Visits at most `budget` nodes, and returns whether it has finished. No other command may be applied
+    /// until it has.
     pub fn expire(&mut self, cutoff: WallTime, budget: usize) -> bool {
         let mut budget = budget;
         while let Some(path) = self.tree.next_expired(cutoff, &mut budget) {
@@ -221,28 +222,30 @@ impl Store {
         self.tree.next_deadline().is_none_or(|time| time > cutoff)
     }
 
-    /// Keeps that many past events for watches; see `limits`. The same on every member, or they
-    /// answer differently.
+    /// Sets how many past events are kept for watches: see `limits`. Members with different values would
+    /// respond differently to the same watch.
     pub fn keep_events(&mut self, events: usize) {
         self.history.keep(events);
     }
 
-    /// Forgets past events until the rest take so many bytes. A watch that would begin with them hears
-    /// that they are too old.
+    /// Drops the oldest events until the rest fit in `bytes_max`. A watch that starts at a dropped event gets
+    /// the error that the history was cleared.
     pub fn forget_events(&mut self, bytes_max: usize) {
         self.history.trim(bytes_max);
     }
 
-    /// When the next node's time is up. The leader proposes an expiry while there is one; it may
-    /// be that of a node that went with its directory.
+    /// The earliest expiration time, from which the leader knows that it has to propose an expiry. It may
+    /// belong to a node that was already removed with its directory.
     #[must_use]
     pub fn next_deadline(&self) -> Option<WallTime> {
         self.tree.next_deadline()
     }
 
-    /// Frees up to `budget` nodes of removed directories, and as many that no listing shows any
-    /// more; judges as many watches by new rules. Whether some are left. No answer depends on when
-    /// this is called.
+    /// Runs one slice of background work, and returns whether any is left.
+    ///
+    /// It defragments, frees the nodes of removed directories and the old versions that no listing needs, and
+    /// rechecks the permissions of watches, each for up to `budget` items. No response depends on when it
+    /// runs.
     pub fn work(&mut self, budget: usize) -> bool {
         if self.tree.can_defragment() {
             self.tree.defragment(budget);
@@ -262,7 +265,7 @@ impl Store {
             || self.watchers.has_unjudged()
     }
 
-    /// Drops up to `budget` nodes of a store that nobody needs any more. Whether none is left.
+    /// Frees up to `budget` nodes of a discarded store. Returns true when none is left.
     pub(super) fn dismantle(&mut self, budget: usize) -> bool {
         self.tree.dismantle(budget)
     }
@@ -290,16 +293,16 @@ impl Store {
 
 /// Users and roles.
 impl Store {
-    /// Who may do what.
+    /// The v2 users, roles and permissions.
     #[must_use]
     pub fn auth(&self) -> &Auth {
         &self.auth
     }
 
-    /// Changes users, roles, or whether they count.
+    /// Changes users or roles, or enables or disables authentication.
     ///
     /// # Errors
-    /// What etcd refuses; it may have taken indices all the same.
+    /// If etcd would reject the change. The index may have advanced even so.
     pub fn change_auth(
         &mut self,
         change: &auth::Change,
@@ -333,11 +336,11 @@ impl Store {
 
 /// Watching.
 impl Store {
-    /// Opens a watch on behalf of a caller who may read there ([`Self::authorize`]), and ends it
-    /// when he may not any more. What it has to say is announced by [`Self::ready`].
+    /// Opens a watch for a caller that has passed [`Self::authorize`]. The watch is canceled if the caller
+    /// loses read permission. [`Self::ready`] reports when it has output.
     ///
     /// # Errors
-    /// [`ErrorKind::EventIndexCleared`] when the history begins behind the index asked for.
+    /// [`ErrorKind::EventIndexCleared`] if the requested index precedes the history.
     pub fn watch(
         &mut self,
         id: WatchId,
@@ -355,23 +358,22 @@ impl Store {
         Ok(())
     }
 
-    /// The next watch that has something to say. Pull with [`Self::next_heard`] until it has
-    /// nothing, or [`Self::defer`] it.
+    /// The next watch with pending output. Drain it with [`Self::next_heard`], or [`Self::defer`] it.
     pub fn ready(&mut self) -> Option<WatchId> {
         self.watchers.ready()
     }
 
-    /// What a watch has to say next; none if nothing now. Behind anything but an event it is forgotten.
+    /// A watch's next output, if it has any now. After anything but an event, the watch is removed.
     pub fn next_heard(&mut self, id: WatchId) -> Option<Heard> {
         self.watchers.next(id, &self.auth)
     }
 
-    /// Announces a watch again that was not pulled empty.
+    /// Puts a watch that was not drained back in the ready queue.
     pub fn defer(&mut self, id: WatchId) {
         self.watchers.defer(id);
     }
 
-    /// Forgets a watch: its client is gone. Unknown ones are ignored.
+    /// Removes a watch whose client is gone. An unknown ID is ignored.
     pub fn cancel(&mut self, id: WatchId) {
         self.watchers.cancel(id);
     }
@@ -379,8 +381,8 @@ impl Store {
 
 /// Checkpoints, statistics and checks.
 impl Store {
-    /// Begins a checkpoint of the store as it is now. One at a time. Of the past events the newest
-    /// are in it whose values take `events_bytes` together, and one at least.
+    /// Begins a checkpoint of the current store. Only one may run at a time. It includes the newest events
+    /// that fit in `events_bytes`, but at least one.
     pub fn begin_checkpoint(&mut self, events_bytes: usize) {
         assert!(self.cursor.is_none(), "one checkpoint at a time");
         let last_directory = self.tree.last_directory();
@@ -389,8 +391,8 @@ impl Store {
         self.tree.begin_image();
     }
 
-    /// Appends the next items of the checkpoint, at most `limit`, until `out` has `bytes_max`
-    /// bytes; it must have fewer. How many were visited: zero when it is complete.
+    /// Appends up to `limit` checkpoint items, and stops once `out` reaches `bytes_max`. `out` must start out
+    /// shorter. Returns the number of items visited, which is zero at the end.
     pub fn next_items(&mut self, limit: usize, bytes_max: usize, out: &mut Vec<u8>) -> usize {
         let cursor = self.cursor.as_mut().expect("the checkpoint was begun");
         checkpoint::next_items(cursor, &mut self.tree, (limit, bytes_max), out)
@@ -409,8 +411,8 @@ impl Store {
         Statistics { gets, watchers, ..self.statistics.clone() }
     }
 
-    /// Counts the read of the auth switch that etcd makes for every keys request that it has
-    /// found valid; it fails until auth was touched for the first time.
+    /// Counts the internal read of the auth-enabled flag that etcd makes for every valid keys request. That
+    /// read counts as failed until auth is first changed.
     pub fn count_auth_read(&self) {
         self.count_get(self.auth.is_prepared());
     }

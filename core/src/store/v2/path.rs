@@ -98,7 +98,7 @@ impl Path {
     }
 }
 
-/// Whether cleaning changes nothing: the usual case, which costs one look.
+/// Whether `raw` is already normalized. This is the usual case, and takes a single scan.
 fn is_clean(raw: &[u8]) -> bool {
     let Some(names) = raw.strip_prefix(b"/") else { return false };
     names.split(|byte| *byte == b'/').all(|name| !matches!(name, b"" | b"." | b".."))

@@ -1,7 +1,7 @@
-//! Reads: small answers at once, large ones as their readers take them.
+//! v2 reads. A small response is built at once, and a large one is streamed as the client consumes it.
 //!
-//! A large read costs the store a pinned moment and its reader a [`Listing`], however much there
-//! is to tell and however long that takes. Writes go on, and do not show in it.
+//! A large read needs only a pinned point-in-time view and a [`Listing`] as its cursor, whatever its size and
+//! duration. Writes continue meanwhile, and are not visible to it.
 
 use alloc::rc::Rc;
 use alloc::vec::Vec;
@@ -11,15 +11,15 @@ use super::tree::{Content, DirectoryId, Listing, ListingId, Node, Visitor, Walk}
 use super::{Path, Store};
 use crate::limits::V2_WHOLE_ANSWER_BYTES_MAX;
 
-/// What a node takes in an answer beside its path and value, roughly.
+/// The approximate size of a node in a response, excluding its path and value.
 const NODE_BYTES: usize = 100;
 
-/// What a read has come to.
+/// The result of starting a read.
 #[derive(Debug)]
 pub(in crate::store) enum Read {
-    /// The answer.
+    /// The complete response.
     Whole(Rc<Event>),
-    /// It is large: [`Store::list`] tells it, until [`Store::end_listing`].
+    /// The response is large. Stream it with [`Store::list`], then call [`Store::end_listing`].
     Large(Listing),
 }
 
@@ -28,14 +28,15 @@ pub(in crate::store) enum Read {
 pub enum Progress {
     /// There is more.
     Paused,
-    /// All was told.
+    /// All nodes were visited.
     Ended,
-    /// So much was changed meanwhile that the rest is not known any more.
+    /// The listing has lost its pin, because too much has changed or too many listings are open. It cannot
+    /// continue.
     Lost,
 }
 
 impl Store {
-    /// Reads a node and its visible entries, and counts it. At most `budget` nodes are looked at.
+    /// Reads a node and its visible entries, and updates the statistics. Visits at most `budget` nodes.
     ///
     /// # Errors
     /// [`ErrorKind::KeyNotFound`], [`ErrorKind::NotDirectory`].
@@ -56,7 +57,7 @@ impl Store {
         read
     }
 
-    /// The same without counting it, and without holding on to anything.
+    /// Like `get`, but neither updates the statistics nor pins a view.
     pub(super) fn read(&self, id: ListingId, get: &Get, budget: usize) -> Result<Read, Error> {
         let above = match self.tree.walk(&get.path) {
             Walk::Root => DirectoryId::ROOT,
@@ -75,8 +76,8 @@ impl Store {
         Ok(Read::Large(Listing::new(id, get, above)))
     }
 
-    /// Reads a small file that everybody may read, and counts the whole request. None for anything else,
-    /// and nothing is counted then.
+    /// The fast path for reading a small file while authentication is disabled. It updates all statistics for
+    /// the request. In any other case it returns None and counts nothing.
     pub(crate) fn get_file(&self, path: &Path) -> Option<Event> {
         match self.tree.walk(path) {
             Walk::Found(_, node) if is_small_file(node) && !self.auth.is_enabled() => {
@@ -92,8 +93,8 @@ impl Store {
         Read::Whole(Rc::new(Event::new(Action::Get, node, self.index, None)))
     }
 
-    /// The visible entries of a directory from the name `from` on, in order, each with its name in
-    /// place of its path. None if there is no such directory.
+    /// The visible entries of a directory, in order, starting at the name `from`. Each has its name in place
+    /// of its path. Empty if there is no such directory.
     pub fn children<'a>(
         &'a self,
         directory: &Path,
@@ -107,7 +108,7 @@ impl Store {
         directory.map(|id| self.tree.visible_entries(id, from)).into_iter().flatten()
     }
 
-    /// Goes on with a listing, and looks at `budget` more nodes at most.
+    /// Continues a listing, visiting at most `budget` more nodes.
     pub fn list(
         &self,
         listing: &mut Listing,
@@ -121,7 +122,7 @@ impl Store {
         }
     }
 
-    /// Forgets a listing: it has ended, or its reader is gone. Unknown ones are ignored.
+    /// Releases a listing that has ended or whose client is gone. An unknown ID is ignored.
     pub fn end_listing(&mut self, id: ListingId) {
         self.tree.past_mut().unpin(id);
     }
@@ -137,7 +138,8 @@ fn is_small_file(node: &Node) -> bool {
     node.value().is_some_and(|value| value.len() <= V2_WHOLE_ANSWER_BYTES_MAX)
 }
 
-/// Puts an answer together as long as it is small. Most are: nobody looks at their nodes twice.
+/// Builds a response until it exceeds the size limit. Most responses stay below it, so their nodes are
+/// visited only once.
 #[derive(Default)]
 struct Small {
     bytes: usize,
@@ -155,7 +157,7 @@ impl Visitor for Small {
     }
 }
 
-/// Puts what a listing tells together again.
+/// A visitor that builds a tree of `NodeView`s from a listing.
 #[derive(Debug, Default)]
 pub struct Assembly {
     /// Nodes that have not ended, outermost first.

@@ -1,4 +1,4 @@
-//! What can be asked of the v2 store, and what it answers.
+//! The requests, responses and errors of the v2 store.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -30,7 +30,7 @@ pub enum Write {
         directory: bool,
         /// Seconds to live.
         ttl: Option<u64>,
-        /// Keeps the value and notifies nobody.
+        /// Only refreshes the TTL: keeps the value and notifies no watcher.
         refresh: bool,
     },
     /// Creates; an existing node is an error.
@@ -54,7 +54,7 @@ pub enum Write {
         value: Bytes,
         /// Seconds to live.
         ttl: Option<u64>,
-        /// Keeps the value and notifies nobody.
+        /// Only refreshes the TTL: keeps the value and notifies no watcher.
         refresh: bool,
     },
     /// Changes a file if the condition holds.
@@ -65,7 +65,7 @@ pub enum Write {
         value: Bytes,
         /// Seconds to live.
         ttl: Option<u64>,
-        /// Keeps the value and notifies nobody.
+        /// Only refreshes the TTL: keeps the value and notifies no watcher.
         refresh: bool,
         /// What must hold.
         condition: Condition,
@@ -102,7 +102,7 @@ impl Write {
         }
     }
 
-    /// What its event is called.
+    /// The action of the event that this write produces.
     #[must_use]
     pub fn action(&self) -> Action {
         match self {
@@ -127,14 +127,14 @@ pub struct Get {
     pub sorted: bool,
 }
 
-/// A wait for events.
+/// A watch request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Watch {
     /// The key; it need not exist.
     pub path: Path,
-    /// Also hears what happens below it.
+    /// Also matches changes below the key.
     pub recursive: bool,
-    /// Stays after the first event.
+    /// Keeps the watch open after the first event.
     pub stream: bool,
     /// Starts from this index; none starts from now.
     pub wait_index: Option<u64>,
@@ -157,11 +157,12 @@ pub enum Action {
     Delete,
     /// A conditional removal.
     CompareAndDelete,
-    /// A removal because its time was up.
+    /// A removal because the node's TTL has expired.
     Expire,
 }
 
-/// A node as it is answered. The TTL in seconds is the printer's business: it depends on when.
+/// A node in a response. The remaining TTL depends on the time, so it is computed when the response is
+/// serialized.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeView {
     /// The full key.
@@ -170,7 +171,7 @@ pub struct NodeView {
     pub value: Option<Bytes>,
     /// Whether it is a directory.
     pub directory: bool,
-    /// When its time is up.
+    /// When the node expires.
     pub expiration: Option<WallTime>,
     /// Visible children, where they are listed.
     pub nodes: Vec<Self>,
@@ -194,7 +195,7 @@ impl NodeView {
         }
     }
 
-    /// The node itself, without what it lists.
+    /// Borrows the node, without its children.
     #[inline]
     #[must_use]
     pub fn seen(&self) -> Seen<'_> {
@@ -221,7 +222,7 @@ impl NodeView {
     }
 }
 
-/// A node where it lies, without what it lists; see [`NodeView`].
+/// A borrowed [`NodeView`] without children.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seen<'a> {
     /// The full key.
@@ -230,7 +231,7 @@ pub struct Seen<'a> {
     pub value: Option<&'a Bytes>,
     /// Whether it is a directory.
     pub directory: bool,
-    /// When its time is up.
+    /// When the node expires.
     pub expiration: Option<WallTime>,
     /// The index that last changed it.
     pub modified_index: u64,
@@ -249,7 +250,7 @@ impl Seen<'_> {
         created_index: 0,
     };
 
-    /// A copy that outlives changes.
+    /// An owned copy, which stays valid when the store changes.
     #[must_use]
     pub fn view(&self) -> NodeView {
         NodeView {
@@ -264,7 +265,7 @@ impl Seen<'_> {
     }
 }
 
-/// A change, as its writer is answered and as watchers hear it; or the answer to a read.
+/// The response to a write or a read. The event of a write is also delivered to watchers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     /// What happened.
@@ -275,12 +276,12 @@ pub struct Event {
     pub previous: Option<Box<NodeView>>,
     /// The store's index just after it.
     pub index: u64,
-    /// When: the leader's stamp of a change; none for a read, which is of the time when it is
-    /// printed. A TTL is printed as what is left from here to the expiration.
+    /// The time from which remaining TTLs are computed. For a write it is the leader's timestamp. For a read
+    /// it is None, and the time of serialization is used.
     pub at: Option<WallTime>,
     /// The node did not exist before a `set`: answered as 201.
     pub created: bool,
-    /// Kept in the history and shown to the writer, but to no watcher.
+    /// The write was a TTL refresh. Its event is returned and kept in the history, but not sent to watchers.
     pub refresh: bool,
 }
 
@@ -289,10 +290,10 @@ impl Event {
         Self { action, node, previous: None, index, at, created: false, refresh: false }
     }
 
-    /// About what one client's copy of a change takes.
+    /// The approximate size of the event when it is serialized for one client.
     #[must_use]
     pub fn telling_bytes(&self) -> usize {
-        /// Beside the paths and values that it shows.
+        /// The overhead in addition to paths and values.
         const FRAME_BYTES: usize = 256;
         let nodes = core::iter::once(&self.node).chain(self.previous.as_deref());
         nodes.fold(FRAME_BYTES, |bytes, node| {
@@ -301,18 +302,18 @@ impl Event {
     }
 }
 
-/// A refusal, with etcd's number (`etcd-v2` error table) and cause.
+/// A v2 error, with etcd's error code and cause.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error {
-    /// Which.
+    /// Determines the error code.
     pub kind: ErrorKind,
-    /// Printed behind the message; empty is left out. Raw bytes, as paths and values are.
+    /// The response's `cause` field, omitted if empty. Like paths and values, it may hold any bytes.
     pub cause: Bytes,
-    /// The store's index when it was found.
+    /// The store's index at the time of the error.
     pub index: u64,
 }
 
-/// The refusals that the store itself makes.
+/// The errors that the store itself returns, each with etcd's error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorKind {
     /// 100

@@ -30,7 +30,7 @@ impl Tally {
 pub struct Statistics {
     /// Reads.
     pub gets: Tally,
-    /// Sets, and walks of a create that end at a file.
+    /// Sets. As in etcd, a create whose path leads through a file also counts as a failed set.
     pub sets: Tally,
     /// Deletes.
     pub deletes: Tally,
@@ -49,7 +49,7 @@ pub struct Statistics {
 }
 
 impl Statistics {
-    /// Counts a write of etcd's own, which always succeeds.
+    /// Counts one of etcd's internal writes, which always succeed.
     pub(super) fn count_own(&mut self, action: Action) {
         match action {
             Action::Set => self.sets.count(true),
@@ -60,8 +60,8 @@ impl Statistics {
         }
     }
 
-    /// Counts a write, by etcd's rules: the refusals that its deferred counting misses (those
-    /// returned without setting the error that it looks at) count as successes.
+    /// Counts a write as etcd does. etcd counts in a deferred function that reads an error variable. Some of
+    /// its error paths do not set that variable, so they count as successes.
     pub(super) fn count_write(&mut self, write: &Write, refusal: Option<ErrorKind>) {
         let plain = refusal.is_none();
         match write.action() {

@@ -1,19 +1,18 @@
-//! Who hears of a change while it happens.
+//! Delivers v2 events to watchers.
 //!
-//! A watcher is registered at a path, whether or not a node is there. Events are put into its
-//! queue when they are applied, as one shared pointer each, and pulled from there as far as
-//! a turn allows. The rules are etcd's, in the order of etcd's list walk; they cannot be
-//! said as a position in a history, which is why there are queues.
+//! A watcher is registered at a path, whether or not a node exists there. Applying a write pushes a shared
+//! pointer to its event into each matching watcher's queue, and each event-loop iteration drains a bounded
+//! amount. Matching and order follow etcd's walk of its watcher lists. Those rules cannot be expressed as a
+//! cursor into the history, which is why there are queues.
 //!
 //! **A stream whose queue overflows is ended.** In etcd a stream that is a hundred events behind stays open and
 //! silent, and one batch of writes is enough for that.
 //!
-//! **Whoever may not read any more hears nothing more.** In etcd a watch outlives the rights that
-//! it was opened with. Here each change of users and roles has all watches judged anew, slice by
-//! slice, as if their readers asked again just then; one that was not judged yet is before it says
-//! anything. Whoever watched before rules counted was not asked for a password, and is a guest,
-//! unless a certificate named him. What lies below a watched directory needs no judgement of its
-//! own: a pattern that covers a recursive read covers all that it shows.
+//! **A watch ends when its user loses read permission.** In etcd it stays open. Here every change of users
+//! and roles causes all watches to be authorized again, in slices. A watch that has not been rechecked yet is
+//! checked before it delivers anything. A watch opened before authentication was enabled has the guest role,
+//! unless a client certificate named its user. Keys below a watched directory need no separate check, because
+//! a pattern that permits a recursive read covers all of them.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -27,29 +26,29 @@ use super::request::{Event, Watch};
 use super::{Path, Tree};
 use crate::limits::{V2_QUEUED_BYTES_MAX, V2_WATCHER_EVENTS};
 
-/// Names a watch. Chosen by the caller, growing, never reused.
+/// Identifies a watch. The caller assigns increasing IDs and never reuses one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WatchId(pub u64);
 
-/// What a watch has to say.
+/// The next output of a watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Heard {
-    /// This happened. More may follow.
+    /// An event. More may follow.
     Event(Rc<Event>),
-    /// Nothing will follow: a long poll had its event, or the one event of a stream came from the
-    /// history. The watch is forgotten.
+    /// The watch is complete and was removed. Either a long poll has had its event, or a stream was served
+    /// one event from the history.
     End,
-    /// Nothing will follow, though more has happened: too much was waiting. The watch is forgotten.
+    /// The watch has missed events because its queue was full, and was removed.
     Overflow,
-    /// Nothing will follow: its reader may not read this any more. The watch is forgotten.
+    /// The watch's user has lost read permission, and the watch was removed.
     Denied,
 }
 
-/// On whose behalf a watch reads.
+/// The credentials with which a watch was opened.
 #[derive(Debug)]
 struct Reader {
     claim: Claim,
-    /// Of the password that he had then: with another one he is asked for it again.
+    /// The fingerprint of the user's password at that time. A password change ends the watch.
     password: u64,
 }
 
@@ -58,29 +57,30 @@ struct Watcher {
     path: Rc<[u8]>,
     recursive: bool,
     stream: bool,
-    /// None for a guest of whom nothing else is known.
+    /// None if the watch was opened without a claim. It then has the guest role.
     reader: Option<Box<Reader>>,
-    /// Its reader may not read any more: that is all that is left to say.
+    /// The user has lost read permission. The only remaining output is `Heard::Denied`.
     denied: bool,
-    /// An event has found its queue full.
+    /// An event was dropped because the queue was full.
     overflowed: bool,
-    /// Events before this index are not for it.
+    /// Events before this index are skipped.
     since: u64,
     queue: VecDeque<Rc<Event>>,
-    /// Hears what happens; else only its queue is left.
+    /// Whether the watcher receives new events. If not, it only drains its queue.
     registered: bool,
-    /// Is in the list of those that have something to say.
+    /// Whether the watcher is in `Watchers::ready`.
     listed: bool,
 }
 
 /// All watchers of a store.
 ///
 /// # Invariants
-/// - A watcher is registered exactly if `places` has it under its path, which all who watch there
-///   share.
-/// - A watcher with a queue, or without a registration, is in `ready` once; some there were cancelled.
+/// - A watcher is registered exactly if `places` has it under its path. Watchers of one path share its
+///   memory.
+/// - A watcher that has queued events or is unregistered is in `ready` once. `ready` may also hold canceled
+///   IDs.
 /// - `queued_bytes` is the sum of [`Event::telling_bytes`] over all queues.
-/// - Watches before `unjudged`, or all if there is none, were judged by the present rules.
+/// - Watches before `unjudged`, or all if it is None, were checked against the current permissions.
 #[derive(Debug, Default)]
 pub(super) struct Watchers {
     watchers: BTreeMap<WatchId, Watcher>,
@@ -104,14 +104,14 @@ impl Watchers {
         self.add(id, path, watch, since, None);
     }
 
-    /// Remembers on whose behalf a watch was just opened.
+    /// Records the credentials of a watch that was just opened.
     pub(super) fn set_reader(&mut self, id: WatchId, claim: &Claim, auth: &Auth) {
         let password = auth.password_mark(&claim.caller);
         let watcher = self.watchers.get_mut(&id).expect("the watch was just opened");
         watcher.reader = Some(Box::new(Reader { claim: claim.clone(), password }));
     }
 
-    /// The rules have changed: all watches must be judged by them.
+    /// Schedules a permission check of all watches, after users or roles have changed.
     pub(super) fn judge_anew(&mut self) {
         self.unjudged = self.watchers.first_key_value().map(|(id, _)| *id);
     }
@@ -121,7 +121,7 @@ impl Watchers {
         self.unjudged.is_some()
     }
 
-    /// Judges up to `budget` watches; those end whose readers may not read any more.
+    /// Checks up to `budget` watches, and ends those whose users have lost read permission.
     pub(super) fn judge(&mut self, auth: &Auth, budget: usize) {
         let Some(first) = self.unjudged else { return };
         let mut behind = self.watchers.range(first..);
@@ -142,7 +142,7 @@ impl Watchers {
         }
     }
 
-    /// Adds a watch that was answered from the history: it hears nothing else.
+    /// Adds a watch that is served one event from the history, and receives no others.
     pub(super) fn answer(&mut self, id: WatchId, watch: &Watch, event: Rc<Event>) {
         self.add(id, watch.path.as_bytes().into(), watch, 0, Some(event));
         self.list(id);
@@ -175,7 +175,7 @@ impl Watchers {
         assert!(old.is_none(), "watch ids are never reused");
     }
 
-    /// How many were looked at since this was asked last.
+    /// Returns and resets the number of watchers that writes have visited.
     pub(super) fn take_visited(&mut self) -> usize {
         core::mem::take(&mut self.visited)
     }
@@ -185,10 +185,10 @@ impl Watchers {
         self.registered
     }
 
-    /// A watch that has something to say; it is not named again until that was pulled.
+    /// Takes the next watch with pending output off the ready queue. The caller must drain or defer it.
     pub(super) fn ready(&mut self) -> Option<WatchId> {
         while let Some(id) = self.ready.pop_front() {
-            // One that was cancelled meanwhile has nothing to say.
+            // Skip watches that were canceled after they were queued.
             if let Some(watcher) = self.watchers.get_mut(&id) {
                 watcher.listed = false;
                 return Some(id);
@@ -197,14 +197,14 @@ impl Watchers {
         None
     }
 
-    /// Puts a watch back among the ready ones: the turn had no time for all of it.
+    /// Puts a watch back in the ready queue, because this event-loop iteration could not drain it.
     pub(super) fn defer(&mut self, id: WatchId) {
         if self.watchers.get(&id).is_some_and(|watcher| !watcher.is_silent()) {
             self.list(id);
         }
     }
 
-    /// The next thing that a watch has to say; none if it has to wait.
+    /// A watch's next output, if it has any now.
     pub(super) fn next(&mut self, id: WatchId, auth: &Auth) -> Option<Heard> {
         let is_unjudged = self.unjudged.is_some_and(|first| id >= first);
         let watcher = self.watchers.get_mut(&id)?;
@@ -227,13 +227,13 @@ impl Watchers {
         Some(last)
     }
 
-    /// Forgets a watch.
+    /// Removes a watch and its queued events.
     pub(super) fn cancel(&mut self, id: WatchId) {
         self.unregister(id);
         self.queued_bytes -= self.watchers.remove(&id).map_or(0, |gone| gone.queued_bytes());
     }
 
-    /// A watch hears no more of what happens, if it did.
+    /// Stops delivering new events to a watch. Its queued events remain.
     fn unregister(&mut self, id: WatchId) {
         let Some(watcher) = self.watchers.get_mut(&id) else { return };
         if !core::mem::take(&mut watcher.registered) {
@@ -247,8 +247,8 @@ impl Watchers {
         }
     }
 
-    /// The watched paths below `path` that have a node in the tree. For etcd tells watchers of
-    /// nodes that go with their directory, but not those of nodes that never were.
+    /// The watched paths below `path` at which a node exists. When a directory is removed, etcd notifies the
+    /// watchers of its descendants, but not those of paths that do not exist.
     pub(super) fn existing_below(&mut self, path: &Path, tree: &Tree) -> Vec<Rc<[u8]>> {
         if tree.holds_nothing(path) {
             return Vec::new();
@@ -256,7 +256,7 @@ impl Watchers {
         let start = Bound::Excluded(path.as_bytes());
         let behind = self.places.range::<[u8], _>((start, Bound::Unbounded));
         let visited = &mut self.visited;
-        // Names that go on behind the path's last component lie between it and its entries.
+        // A sibling such as `/a-b` sorts between `/a` and `/a/b`, so scan the whole prefix and filter.
         behind
             .map(|(watched, _)| watched)
             .take_while(|watched| watched.starts_with(path.as_bytes()))
@@ -267,14 +267,14 @@ impl Watchers {
             .collect()
     }
 
-    /// Tells the watchers at a removed node's own path, hidden or not, recursive or not. The
-    /// event is that of the node whose removal was asked for: this one, or a directory above it.
+    /// Notifies all watchers of a removed node's own path, even if the node is hidden. The event is that of
+    /// the requested removal, which may be of an ancestor.
     pub(super) fn notify_removed(&mut self, removed: &[u8], event: &Rc<Event>) {
         self.notify_place(removed, event, true);
     }
 
-    /// Tells the watchers at the event's key, and recursive ones above it from where every name
-    /// on the way down is visible.
+    /// Notifies the watchers of the event's key, and the recursive watchers of each ancestor that has no
+    /// hidden name on the way down to the key.
     pub(super) fn notify(&mut self, event: &Rc<Event>) {
         if self.places.is_empty() {
             return;
@@ -355,7 +355,7 @@ impl Watcher {
         self.queue.iter().map(|event| event.telling_bytes()).sum()
     }
 
-    /// Whether its reader could open it now.
+    /// Whether the watch's credentials are still valid and still permit reading its path.
     fn may_read(&self, auth: &Auth) -> bool {
         let reader = self.reader.as_deref();
         let claim = reader.map(|reader| &reader.claim);

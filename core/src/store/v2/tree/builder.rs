@@ -1,4 +1,4 @@
-//! A tree made at once from all its nodes.
+//! Bulk loading of a tree.
 
 use alloc::vec::Vec;
 
@@ -6,13 +6,13 @@ use super::super::Path;
 use super::node::{Content, DirectoryId, Key, Node, Totals, split};
 use super::{Directory, Tree};
 
-/// Builds a tree from its nodes, given in the order of an image: places that grow, so that a
-/// directory comes before what is in it.
+/// Builds a tree from nodes in ascending order of their map keys, as a checkpoint has them. In that order a
+/// directory precedes its entries.
 #[derive(Debug)]
 pub(in crate::store::v2) struct Builder {
     nodes: Vec<(Key, Node)>,
     tree: Tree,
-    /// The directory of the last node, and its path: entries of one come one after another.
+    /// The last node's directory and its path. Cached because a directory's entries are consecutive.
     current: (DirectoryId, Path),
     /// The directory that was added last, which is often the next one in a deep tree.
     opened: (DirectoryId, Path),
@@ -30,16 +30,16 @@ impl Builder {
         Self { nodes: Vec::new(), tree, current, opened, forgets: false }
     }
 
-    /// The same, but of the nodes only the totals are kept, and the directories.
+    /// Makes the builder keep only the totals and the directories, which is enough to verify a checkpoint.
     pub(in crate::store::v2) fn forgetting(self) -> Self {
         Self { forgets: true, ..self }
     }
 
-    /// Adds a node. One whose directory is not there could not be reached when the image began,
-    /// and is left out.
+    /// Adds a node. It is skipped if its directory is unknown, which means that the directory was already
+    /// removed when the checkpoint began.
     ///
     /// # Errors
-    /// When the node cannot be one of an image's at this place.
+    /// If the node is out of order, or has an invalid name or directory number.
     pub(in crate::store::v2) fn add(&mut self, key: Key, node: Node) -> Result<(), &'static str> {
         if self.nodes.last().is_some_and(|(last, _)| *last >= key) {
             return Err("v2 nodes are out of order");
@@ -79,7 +79,7 @@ impl Builder {
         Ok(())
     }
 
-    /// The tree of all nodes that were added; of a forgetting builder, only its totals are right.
+    /// Returns the tree. After `forgetting`, only its totals are valid.
     pub(in crate::store::v2) fn finish(mut self) -> Tree {
         self.tree.nodes = self.nodes.into_iter().collect();
         if !self.forgets {

@@ -1,7 +1,7 @@
 //! A 64-bit digest of a node, for the sum by which members compare their states.
 //!
-//! Not against forgery: it finds a member whose state went wrong, and every member computes it
-//! from the same committed commands. Multiplying and folding takes one step for eight bytes.
+//! It is not cryptographic. It only has to detect a member whose state has diverged despite applying the same
+//! commands. It takes one multiplication per eight bytes.
 
 use super::{Content, Node};
 
@@ -14,16 +14,16 @@ pub(in crate::store::v2) fn of_index(index: u64) -> u64 {
     fold(fold(SEED, index), MULTIPLIER)
 }
 
-/// Digests paths that lie one below the other, each by what it adds to the one before.
+/// Hashes a series of paths that each extend the previous one, without hashing the common prefix again.
 #[derive(Debug)]
 pub(super) struct Way {
-    /// Of the whole words so far.
+    /// The hash of the complete 8-byte words so far.
     state: u64,
     bytes: usize,
 }
 
 impl Way {
-    /// Before the first path.
+    /// Starts with an empty prefix.
     pub(super) fn new() -> Self {
         Self { state: SEED, bytes: 0 }
     }
@@ -37,7 +37,7 @@ impl Way {
     }
 }
 
-/// Digests a node with the path that leads to it, digested.
+/// Hashes a node, given the hash of its path.
 pub(super) fn of_node(path: u64, node: &Node) -> u64 {
     let mut state = match &node.content {
         Content::File(value) => feed(fold(path, 1), value),

@@ -9,25 +9,25 @@ use super::{Key, Node};
 /// A view of a tree's nodes as they were at one moment.
 ///
 /// # Invariants
-/// - Preimages are of places that the cursor has not reached.
+/// - A preimage is kept only for a key that the cursor has not reached.
 #[derive(Debug, Default)]
 pub(super) struct Image {
-    /// Everything before this place was handed out.
+    /// All keys before this one have been visited.
     cursor: Key,
-    /// What was at a place that changed since; none if nothing was.
+    /// The original node at each key that has changed since the image began. None if the key did not exist.
     preimages: BTreeMap<Key, Option<Node>>,
 }
 
 impl Image {
-    /// A place is about to change, or just did: keeps what was there.
+    /// Saves the old node of a key that changes, if the image still needs it.
     pub(super) fn keep(&mut self, key: &[u8], node: Option<&Node>) {
         if key >= &self.cursor[..] && !self.preimages.contains_key(key) {
             self.preimages.insert(key.into(), node.cloned());
         }
     }
 
-    /// Visits up to `limit` places in order and hands out what was there, until `each` is false.
-    /// How many places: none when nothing is left.
+    /// Visits up to `limit` keys in order, and passes their original nodes to `each` until it returns false.
+    /// Returns the number of keys visited, which is zero at the end.
     pub(super) fn advance(
         &mut self,
         nodes: &BTreeMap<Key, Node>,

@@ -1,8 +1,8 @@
-//! A listing: a walk over a directory and what is below it, as all of it was at one moment.
+//! A listing: a resumable depth-first walk over a point-in-time view of a directory.
 //!
-//! It can pause between any two nodes, for any time, and keeps nothing but its place: the
-//! directories that it is in, and their path, which is written once and only grows and shrinks at
-//! its end. So a slow reader costs a few words, and a deep tree takes as long as its answer.
+//! It can pause between any two nodes. Its only state is its position: the stack of open directories, and one
+//! path buffer that grows and shrinks at its end. So a slow client costs little memory, and the time for a
+//! deep tree is proportional to the size of the response.
 
 use alloc::vec::Vec;
 
@@ -11,28 +11,28 @@ use super::Tree;
 use super::node::{Content, DirectoryId, Key, Node, key, split};
 use super::past::{ListingId, Moment, Places};
 
-/// Who is told what a listing meets.
+/// Receives the nodes of a listing.
 pub trait Visitor {
-    /// A node. What it lists is told next, and then its end. False if there is no room for it: the
-    /// listing pauses, and will begin with it again.
+    /// Called for a node, before its children and its `end`. Return false if there is no room for it. The
+    /// listing then pauses, and resumes with the same node.
     fn begin(&mut self, node: Seen<'_>) -> bool;
 
-    /// All that the node lists was told.
+    /// Called after all listed children of the node.
     fn end(&mut self, node: Seen<'_>);
 }
 
-/// How far a listing has come.
+/// The position of a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listing {
     id: ListingId,
     recursive: bool,
-    /// What the node that was asked for is in; for the root, the root.
+    /// The parent of the requested node. The root is its own parent.
     above: DirectoryId,
     /// The directories that the listing is in, outermost first; none before it has begun.
     open: Vec<DirectoryId>,
-    /// The path of the innermost, or of the node that was asked for. The root's is empty.
+    /// The path of the innermost open directory, or else of the requested node. Empty for the root.
     path: Vec<u8>,
-    /// Where to go on in the innermost; none behind its last entry.
+    /// The key at which to resume in the innermost open directory. None after its last entry.
     next: Option<Key>,
 }
 
@@ -44,7 +44,7 @@ impl Listing {
         Self { id, recursive, above, open, path: path.to_vec(), next: None }
     }
 
-    /// Which one it is.
+    /// The listing's ID.
     pub(in crate::store::v2) fn id(&self) -> ListingId {
         self.id
     }
@@ -57,7 +57,7 @@ impl Listing {
 }
 
 impl Tree {
-    /// Goes on with a listing, and looks at `budget` more nodes at most. Whether it is over.
+    /// Continues a listing, visiting at most `budget` more nodes. Returns whether it is complete.
     pub(in crate::store::v2) fn list(
         &self,
         listing: &mut Listing,
@@ -117,8 +117,7 @@ impl Tree {
         false
     }
 
-    /// Ends the innermost directory. What is behind it in the one above; none if it was the node
-    /// that was asked for.
+    /// Closes the innermost directory, and returns its remaining siblings. None if it was the requested node.
     fn leave(
         &self,
         listing: &mut Listing,
@@ -148,13 +147,13 @@ impl Tree {
         Some(node.expect("a listing is of a node that is there"))
     }
 
-    /// What was in a directory from a place on.
+    /// The entries that a directory had at `moment`, starting at the map key `place`.
     fn places_at(&self, moment: Moment, place: &[u8]) -> Places<'_> {
         self.past.places(&self.nodes, moment, place)
     }
 }
 
-/// A node as visitors are told of it; the root if there is none.
+/// A node as it is passed to a visitor. None stands for the root.
 fn seen<'a>(path: &'a [u8], node: Option<&'a Node>) -> Seen<'a> {
     match node {
         Some(node) => node.seen(path),

@@ -1,18 +1,17 @@
 //! The nodes: one ordered map for all directories.
 //!
-//! Every directory has a number, given when it is made and never again. A node's place in the map
-//! is its directory's number, big-endian, and its name. So the entries of a directory lie side by
-//! side in the order of their names, a walk takes one search for each component, and nothing is
-//! recursive.
+//! Each directory gets a unique number when it is created. A node's key in the map (its *place*) is its
+//! directory's number in big-endian, followed by its name. So a directory's entries are adjacent and sorted
+//! by name, resolving a path takes one lookup per component, and nothing needs recursion.
 //!
-//! **A directory goes at once, whatever it holds.** Removing it takes its number out of use: what
-//! is below can no longer be reached by any walk, and is removed from memory later, in slices
-//! ([`Tree::sweep`]). A directory made anew at the same path has another number.
+//! **Removing a directory is immediate, whatever its size.** Its number is retired, which makes the subtree
+//! unreachable. The memory is freed later, in slices ([`Tree::sweep`]). A new directory at the same path gets
+//! a new number.
 //!
-//! A [`Listing`] shows one moment while the tree goes on changing: see `past`.
+//! A [`Listing`] sees a point-in-time view while the tree changes: see `past`.
 //!
-//! Each directory keeps [`Totals`] of all that is below it, so that the state's hash and size lose
-//! a whole subtree with one subtraction. A change adds its difference on the way up.
+//! Each directory keeps the [`Totals`] of its subtree, so a removed subtree is subtracted from the state's
+//! hash and size in one step. Every change updates the totals of all ancestors.
 //!
 //! ```text
 //! /a/b = "x"      (0, "a") -> directory 1      1: parent 0, name "a"
@@ -45,9 +44,9 @@ pub(super) use past::Hold;
 pub use past::ListingId;
 use past::{Moment, Past, Places};
 
-/// What a node takes in addition while a checkpoint is loaded.
+/// The additional memory per node while a checkpoint is loaded.
 const LOADED_NODE_BYTES: usize = 96;
-/// What a directory takes beside its name while a checkpoint is verified.
+/// The memory per directory, excluding its name, while a checkpoint is verified.
 const VERIFIED_DIRECTORY_BYTES: usize = 160;
 
 #[derive(Clone, Debug)]
@@ -57,16 +56,16 @@ struct Directory {
     below: Totals,
 }
 
-/// Where a walk along a path ends.
+/// The result of resolving a path.
 #[derive(Debug)]
 pub(super) enum Walk<'a> {
     /// The path is the root's.
     Root,
-    /// At the node, an entry of this directory.
+    /// The node exists in this directory.
     Found(DirectoryId, &'a Node),
-    /// In this directory, before the first component that is missing; `path[..end]` names it.
+    /// A component is missing from this directory. `path[..end]` ends with that component.
     Missing(DirectoryId, usize),
-    /// At a file that is no directory, though the path goes on; `path[..end]` names it.
+    /// A component before the last one is a file. `path[..end]` is that file's path.
     Blocked(usize),
 }
 
@@ -82,7 +81,7 @@ pub(super) struct Tree {
     nodes: BTreeMap<Key, Node>,
     directories: BTreeMap<DirectoryId, Directory>,
     deadlines: BTreeSet<(WallTime, Key)>,
-    /// Each with the moment since which it cannot be reached.
+    /// Removed directories whose entries are not freed yet, each with the moment of its removal.
     detached: VecDeque<(DirectoryId, Moment)>,
     last: DirectoryId,
     past: Past,
@@ -184,14 +183,14 @@ impl Tree {
         self.nodes.range::<[u8], _>(range).map(|(key, node)| (split(key).1, node))
     }
 
-    /// Those that are not hidden, from a name on, each with its name for a path.
+    /// The entries that are not hidden, starting at the name `from`. Each has its name in place of its path.
     pub(super) fn visible_entries<'a>(
         &'a self,
         directory: DirectoryId,
         from: &[u8],
     ) -> impl Iterator<Item = Seen<'a>> + use<'a> {
         let place = |name: &[u8]| Key::from(key(directory, name.max(from)));
-        // Hidden names lie side by side: one search passes them all.
+        // Hidden names start with `_`, so they are adjacent and one lookup skips them all.
         let before = self.nodes.range(place(b"")..place(b"_"));
         let behind = self.nodes.range(place(&[b'_' + 1])..key(directory.next(), b"").into());
         before.chain(behind).map(|(key, node)| node.seen(split(key).1))
@@ -323,28 +322,28 @@ impl Tree {
         }
     }
 
-    /// Holds all nodes as they are now. None while a removed directory is being swept: its nodes go
-    /// without preimages, so two walks would not meet the same.
+    /// Takes a point-in-time view for a snapshot. Returns None while a removed directory is being freed: its
+    /// nodes are dropped without preimages, so two passes over the view could see different nodes.
     pub(super) fn hold(&self) -> Option<Hold> {
         (!self.has_detached()).then(|| self.past.hold())
     }
 
-    /// The places behind one, with what was there when the hold was taken.
+    /// The map keys after `place`, with the nodes that they had when the hold was taken.
     pub(super) fn held_behind(&self, hold: &Hold, place: &[u8]) -> Places<'_> {
         self.past.places_behind(&self.nodes, hold, place)
     }
 
-    /// What listings are told of.
+    /// The old versions of nodes that listings and snapshots read.
     pub(super) fn past(&self) -> &Past {
         &self.past
     }
 
-    /// The same, to pin it or to let go.
+    /// Mutable access to the old versions, to pin, unpin or free them.
     pub(super) fn past_mut(&mut self) -> &mut Past {
         &mut self.past
     }
 
-    /// Drops up to `budget` nodes, whatever they are. Whether none is left.
+    /// Frees up to `budget` nodes of a discarded tree. Returns true when none is left.
     pub(super) fn dismantle(&mut self, budget: usize) -> bool {
         self.past.unpin_all();
         self.past.sweep(budget);
@@ -362,15 +361,16 @@ impl Tree {
         false
     }
 
-    /// Holds the present nodes for [`Self::next_imaged`], whatever is changed meanwhile.
+    /// Begins a copy-on-write view of the current nodes, which [`Self::next_imaged`] reads.
     pub(super) fn begin_image(&mut self) {
         assert!(self.image.is_none(), "one image at a time");
         self.image = Some(Image::default());
     }
 
-    /// Hands out the next nodes of the image until `each` is false, at most `limit`, and how many
-    /// they were. Those of a directory that could not be reached when the image began may be among
-    /// them.
+    /// Passes up to `limit` further nodes of the image to `each`, until it returns false, and returns the
+    /// number of keys visited.
+    ///
+    /// The nodes may include those of a directory that was removed before the image began.
     pub(super) fn next_imaged(
         &mut self,
         limit: usize,
@@ -398,8 +398,8 @@ impl Tree {
         })
     }
 
-    /// The path of the node that expires first, if that is not behind `cutoff`. Deadlines of
-    /// nodes that went with a directory are dropped on the way, at most `budget` of them.
+    /// The path of the node that expires first, unless it expires after `cutoff`. Deadlines of nodes in
+    /// removed directories are dropped on the way. Each visited deadline uses one unit of `budget`.
     pub(super) fn next_expired(&mut self, cutoff: WallTime, budget: &mut usize) -> Option<Path> {
         while *budget > 0 {
             let (time, key) = self.deadlines.first()?;
@@ -481,7 +481,7 @@ impl Tree {
         assert!(old.is_none(), "a node is inserted where none is");
     }
 
-    /// Removes a node that cannot be reached since that moment.
+    /// Removes a node that became unreachable at the moment `since`.
     fn remove_node(&mut self, key: &[u8], since: Moment) -> Node {
         let (key, node) = self.nodes.remove_entry(key).expect("a node is removed where one is");
         if self.past.is_held_before(since) {
@@ -496,7 +496,7 @@ impl Tree {
         node
     }
 
-    /// A place has changed: keeps what was there for those who still look at it.
+    /// Saves the old node of a changed key for any listing, snapshot or checkpoint that needs it.
     fn keep(&mut self, key: &[u8], node: Option<&Node>) {
         self.past.keep(key, node);
         if let Some(image) = &mut self.image {
@@ -531,8 +531,8 @@ impl Tree {
         }
     }
 
-    /// Adds up totals that are of each directory's own entries only. Numbers grow downwards, so
-    /// what is below a directory is complete when its turn comes.
+    /// Turns the totals of each directory's direct entries into totals of its subtree. A child has a higher
+    /// number than its parent, so descending order completes each child first.
     fn sum_up(&mut self) {
         let ids: Vec<DirectoryId> = self.directories.keys().skip(1).rev().copied().collect();
         for id in ids {

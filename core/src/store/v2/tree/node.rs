@@ -1,4 +1,4 @@
-//! A node, its place, and the sums that directories keep over theirs.
+//! Nodes, their keys in the tree's map, and the totals that directories keep for their subtrees.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -13,7 +13,7 @@ use crate::time::WallTime;
 /// What a node costs in memory beside its name and value, roughly.
 const NODE_BYTES: u64 = 150;
 
-/// Names a directory within its tree. Grows; a parent's is smaller than its children's.
+/// Identifies a directory within its tree. IDs only increase, so a parent's is smaller than its children's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::store::v2) struct DirectoryId(pub(in crate::store::v2) u64);
 
@@ -25,10 +25,10 @@ impl DirectoryId {
     }
 }
 
-/// A node's place: its directory's number, big-endian, and its name.
+/// A node's key in the tree's map, also called its place: its directory's ID in big-endian, then its name.
 pub(in crate::store::v2) type Key = Box<[u8]>;
 
-/// The place of a node.
+/// Builds the map key of a node.
 pub(in crate::store::v2) fn key(directory: DirectoryId, name: &[u8]) -> Vec<u8> {
     let mut key = Vec::with_capacity(8 + name.len());
     key.extend_from_slice(&directory.0.to_be_bytes());
@@ -36,7 +36,7 @@ pub(in crate::store::v2) fn key(directory: DirectoryId, name: &[u8]) -> Vec<u8> 
     key
 }
 
-/// The directory and the name of a place.
+/// Splits a map key into the directory and the name.
 pub(in crate::store::v2) fn split(key: &[u8]) -> (DirectoryId, &[u8]) {
     let (directory, name) = key.split_first_chunk::<8>().expect("a place begins with a number");
     (DirectoryId(u64::from_be_bytes(*directory)), name)
@@ -71,7 +71,7 @@ impl Node {
         }
     }
 
-    /// The node as it is answered, without entries.
+    /// The node as it appears in a response, without children.
     pub(in crate::store::v2) fn view(&self, path: Path) -> NodeView {
         NodeView {
             path,
@@ -84,7 +84,7 @@ impl Node {
         }
     }
 
-    /// The same without a copy.
+    /// Like `view`, but borrows the path and the value.
     pub(super) fn seen<'a>(&'a self, path: &'a [u8]) -> Seen<'a> {
         Seen {
             path,
@@ -100,7 +100,7 @@ impl Node {
         self.totals_at(fingerprint::Way::new().go_on(path), name)
     }
 
-    /// The same with the path's digest.
+    /// Like `totals`, but takes the hash of the path.
     pub(super) fn totals_at(&self, path: u64, name: &[u8]) -> Totals {
         let value = self.value().map_or(0, Bytes::len);
         let bytes = NODE_BYTES + (name.len() + value) as u64;
@@ -108,7 +108,7 @@ impl Node {
     }
 }
 
-/// Sums over nodes. The hash's order does not matter, and what is added can be taken away.
+/// Sums over nodes. The hash is a wrapping sum, so nodes can be added and subtracted in any order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::store::v2) struct Totals {
     pub(in crate::store::v2) hash: u64,

@@ -1,9 +1,8 @@
-//! What nodes were, for listings that began before they changed.
+//! Old versions of nodes, which give listings and snapshots a point-in-time view.
 //!
-//! A listing shows one moment, however long its reader takes. It *pins* that moment, and from then
-//! on the first change of a place leaves behind what was there: a *preimage*, one for all listings
-//! that may want it. At any moment a place held its first preimage behind that moment or, if there
-//! is none, what it holds now.
+//! A listing *pins* the moment at which it starts. After that, the first change of each map key saves the old
+//! node as a *preimage*, which all listings share. To read a key at a moment, take the first preimage saved
+//! after that moment or, if there is none, the current node.
 //!
 //! ```text
 //! moments       1       2       3
@@ -11,11 +10,11 @@
 //! pinned by    A       B              A sees "x", B sees "y"
 //! ```
 //!
-//! **No change ever waits for a reader.** Preimages and pins have a bound; when it is passed, the
-//! oldest listing loses its pin, and finds out when it is to go on.
+//! **A write never waits for a reader.** The size of the preimages and the number of pins are limited. When a
+//! limit is exceeded, the oldest listing loses its pin, and fails when it next tries to continue.
 //!
-//! A snapshot does the same by a [`Hold`], which is taken of a store that is only read, and ends by
-//! being dropped. What is kept since it began has a tighter bound of its own.
+//! A snapshot uses a [`Hold`] instead of a pin. A hold is taken through a shared reference, and released by
+//! dropping it. It has its own, lower limit on the preimages saved since it was taken.
 
 use alloc::collections::btree_map::{self, BTreeMap};
 use alloc::collections::vec_deque::VecDeque;
@@ -29,18 +28,18 @@ use bytes::Bytes;
 use super::node::{Key, Node, split};
 use crate::limits::{LONG_READS_MAX, V2_PREIMAGES_BYTES_MAX, V2_SNAPSHOT_PREIMAGES_BYTES_MAX};
 
-/// What a preimage costs in memory beside its place and value, roughly.
+/// The approximate memory overhead of a preimage, excluding its key and value.
 const PREIMAGE_BYTES: usize = 320;
 
-/// Names a listing. Chosen by the caller, growing, never reused: also not for another store.
+/// Identifies a listing. The caller assigns increasing IDs and never reuses one, even for another store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ListingId(pub u64);
 
-/// A point between two changes. Grows with each pin.
+/// A logical time between two changes. It advances with each pin or hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::store::v2) struct Moment(u64);
 
-/// Keeps a moment until it is dropped, or until too much has changed.
+/// Retains a point-in-time view until the hold is dropped, or too much has changed.
 #[derive(Debug)]
 pub(in crate::store::v2) struct Hold(Rc<Moment>);
 
@@ -49,19 +48,19 @@ pub(in crate::store::v2) struct Hold(Rc<Moment>);
 struct Held {
     moment: Moment,
     hold: Weak<Moment>,
-    /// It is given up when `Past::total_bytes` passes this.
+    /// The hold is revoked when `Past::total_bytes` exceeds this.
     total_bytes_max: u64,
 }
 
 #[derive(Debug)]
 struct Preimage {
-    /// What was there was so at every earlier moment, as far back as another preimage.
+    /// The preimage is valid before this moment, back to the `until` of the key's previous preimage.
     until: Moment,
-    /// None if nothing was there.
+    /// None if the key did not exist.
     node: Option<Node>,
 }
 
-/// Where a preimage is to be found, in the order in which they were made.
+/// Locates a preimage. Entries are queued in the order in which the preimages were saved.
 #[derive(Debug)]
 struct Entry {
     until: Moment,
@@ -70,9 +69,8 @@ struct Entry {
 }
 
 /// # Invariants
-/// - `entries` names each preimage once; those of a place are in the same order.
-/// - The first `unwanted` of them are of no use to any pin; `bytes` is the size of the others, and
-///   bounded.
+/// - `entries` has one entry per preimage. Those of one key are in the same order as in `preimages`.
+/// - No pin or hold needs the first `unwanted` entries. `bytes` is the size of the others, and is bounded.
 #[derive(Debug, Default)]
 pub(in crate::store::v2) struct Past {
     present: Cell<Moment>,
@@ -94,7 +92,7 @@ impl Past {
         self.present.get()
     }
 
-    /// Holds the present moment. If too many do, the oldest listing is given up.
+    /// Pins the present moment for a listing. If there are too many pins, the oldest listing loses its own.
     pub(in crate::store::v2) fn pin(&mut self, id: ListingId) {
         if self.pins.len() >= LONG_READS_MAX {
             self.give_up_oldest_listing();
@@ -105,7 +103,7 @@ impl Past {
         self.pinned.insert(moment, id);
     }
 
-    /// The present moment; whatever changes from now on comes after it.
+    /// Returns the present moment and advances it, so that later changes are not visible at the returned one.
     fn end_moment(&self) -> Moment {
         self.present.replace(Moment(self.present().0 + 1))
     }
@@ -119,7 +117,7 @@ impl Past {
         Hold(moment)
     }
 
-    /// Whether a hold is of this tree, and was not given up.
+    /// Whether a hold belongs to this tree and has not been revoked.
     pub(in crate::store::v2) fn is_held_by(&self, hold: &Hold) -> bool {
         self.holds.borrow().iter().any(|held| held.hold.as_ptr() == Rc::as_ptr(&hold.0))
     }
@@ -142,12 +140,12 @@ impl Past {
         self.pinned.keys().next().copied().into_iter().chain(held).min()
     }
 
-    /// The moment that a listing holds; none if it had to let go.
+    /// The moment that a listing has pinned. None if it has lost its pin.
     pub(in crate::store::v2) fn pinned_by(&self, id: ListingId) -> Option<Moment> {
         self.pins.get(&id).copied()
     }
 
-    /// Lets go of a moment. Unknown listings are ignored.
+    /// Releases a listing's pin. An unknown ID is ignored.
     pub(in crate::store::v2) fn unpin(&mut self, id: ListingId) {
         if let Some(moment) = self.pins.remove(&id) {
             self.pinned.remove(&moment);
@@ -155,17 +153,17 @@ impl Past {
         }
     }
 
-    /// How many moments are held.
+    /// The number of listings that have a pin.
     pub(in crate::store::v2) fn pins(&self) -> usize {
         self.pins.len()
     }
 
-    /// Whether somebody holds an earlier moment than this.
+    /// Whether any listing or snapshot reads a moment before this one.
     pub(super) fn is_held_before(&self, moment: Moment) -> bool {
         self.oldest().is_some_and(|oldest| oldest < moment)
     }
 
-    /// A place is about to change, or just did: keeps what was there if somebody may want it.
+    /// Saves the old node of a key that changes, if a listing or snapshot may need it.
     pub(super) fn keep(&mut self, place: &[u8], node: Option<&Node>) {
         if !self.holds.get_mut().is_empty() {
             self.release_dropped_holds();
@@ -190,11 +188,11 @@ impl Past {
         while self.holds.get_mut().pop_front_if(|it| total_bytes > it.total_bytes_max).is_some() {
             self.find_unwanted();
         }
-        // No hold wants so much: a listing is older than all of them.
+        // Holds have a lower limit, so any excess is due to a listing that is older than all of them.
         while self.bytes > V2_PREIMAGES_BYTES_MAX {
             self.give_up_oldest_listing();
         }
-        // Two for one: whatever is asked of it, the unwanted rest gets smaller.
+        // Free two preimages for each one saved, so that the backlog of unneeded ones shrinks under any load.
         self.sweep(2);
     }
 
@@ -203,7 +201,7 @@ impl Past {
         self.unpin(*oldest);
     }
 
-    /// Finds out which preimages have lost their last pin. Each is passed once.
+    /// Advances `unwanted` past the preimages that no pin or hold needs. Each is counted only once.
     fn find_unwanted(&mut self) {
         let oldest = self.oldest();
         while let Some(entry) = self.entries.get(self.unwanted)
@@ -214,12 +212,12 @@ impl Past {
         }
     }
 
-    /// Whether preimages are left that nobody wants.
+    /// Whether there are unneeded preimages or dropped holds to clean up.
     pub(in crate::store::v2) fn has_unwanted(&self) -> bool {
         self.unwanted > 0 || self.has_dropped_hold()
     }
 
-    /// Drops up to `budget` preimages that nobody wants.
+    /// Frees up to `budget` unneeded preimages.
     pub(in crate::store::v2) fn sweep(&mut self, budget: usize) {
         self.release_dropped_holds();
         for _ in 0..budget.min(self.unwanted) {
@@ -234,7 +232,7 @@ impl Past {
         }
     }
 
-    /// Lets go of everything.
+    /// Releases all pins and holds.
     pub(super) fn unpin_all(&mut self) {
         self.holds.get_mut().clear();
         self.pins.clear();
@@ -242,7 +240,7 @@ impl Past {
         self.find_unwanted();
     }
 
-    /// What was in a directory from a place on.
+    /// The entries that a directory had at `moment`, starting at the map key `place`.
     pub(super) fn places<'a>(
         &'a self,
         live: &'a BTreeMap<Key, Node>,
@@ -253,7 +251,7 @@ impl Past {
         self.places_within(live, moment, (Bound::Included(place), Bound::Excluded(&end[..])))
     }
 
-    /// What was in all directories behind a place.
+    /// The entries of all directories at the hold's moment, starting after the map key `place`.
     pub(super) fn places_behind<'a>(
         &'a self,
         live: &'a BTreeMap<Key, Node>,
@@ -287,7 +285,7 @@ impl Past {
     }
 }
 
-/// Places in their order, and what was there at one moment; none where nothing was.
+/// Iterates over map keys in order, each with the node that it had at one moment, if any.
 #[derive(Debug)]
 pub(in crate::store::v2) struct Places<'a> {
     live: Peekable<btree_map::Range<'a, Key, Node>>,
