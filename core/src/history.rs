@@ -1,10 +1,10 @@
 //! The identity of a history: one line of committed log entries, from a bootstrap, a restore or a
 //! `--force-new-cluster` onwards.
 //!
-//! Cluster and member IDs are derived from flags, so two histories can have the same ones. A history's
-//! ID is random. It is derived from the cluster key, which the first leader draws and every version
-//! replicates, so it needs no [format level](crate::format). `--force-new-cluster` begins a new history
-//! although it keeps the key. From level 3 on, the state also records the parent history.
+//! Cluster and member IDs are derived from flags, so two histories can have the same ones. A history's ID is
+//! random. It is derived from the cluster key, which the first leader generates and every version replicates,
+//! so it needs no [format level](crate::format). `--force-new-cluster` begins a new history although it keeps
+//! the key. From level 3 on, the state also records the parent history.
 //!
 //! [`Standing`] decides which members may talk to each other.
 
@@ -25,7 +25,7 @@ use crate::raft::Index;
 pub struct HistoryId(pub u128);
 
 impl HistoryId {
-    /// The ID of the history whose first leader drew this key.
+    /// The ID of the history whose first leader generated this key.
     #[must_use]
     pub fn of_key(key: &PeerKey) -> Self {
         Self::derive(key, &[b"history"])

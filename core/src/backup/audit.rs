@@ -1,5 +1,5 @@
-//! The leader's regular look at the target's listing: what is lost, who else writes there, and what
-//! retention deletes.
+//! The leader's periodic audit of the backup target. It detects lost files and other writers, and applies
+//! retention.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -15,19 +15,19 @@ use super::{Catalog, Fault, Piece, Retention, Series, Store};
 use crate::raft::{Index, Term};
 use crate::time::WallTime;
 
-/// What the leader knows.
+/// The input of an audit: what the leader knows about its backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Audit {
     pub(crate) series: Series,
     pub(crate) label: Label,
     pub(crate) term: Term,
-    /// The last entry that it has stored.
+    /// The last entry that the leader has stored.
     pub(crate) tip: Index,
-    /// The full backup that it has stored last.
+    /// The full backup that the leader has stored last.
     pub(crate) latest: Option<Piece>,
     /// None while nothing may be deleted yet.
     pub(crate) retention: Option<Retention>,
-    /// It knows of a loss that the target has no note of.
+    /// The leader knows of a loss that no note in the target records yet.
     pub(crate) has_new_loss: bool,
     /// The pieces that have failed their last check, with the reason.
     pub(crate) failed: BTreeMap<Piece, String>,
@@ -36,16 +36,17 @@ pub(crate) struct Audit {
     pub(crate) stall: Option<Stall>,
 }
 
-/// Uploads fail, perhaps because the target is full. No new full backup can make up for a damaged one.
+/// Uploads are failing, perhaps because the target is full. A damaged full backup cannot be replaced then, so
+/// the audit verifies one before it deletes others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stall {
-    /// For how many milliseconds the leader had led when it last confirmed that.
+    /// How long the leader had led, in milliseconds, when it last confirmed its leadership.
     pub(crate) uptime: u64,
     /// The full backup that was read and found intact since uploads began to fail.
     pub(crate) proven: Option<Piece>,
 }
 
-/// What the target holds.
+/// The result of an audit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Audited {
     /// The series that was audited.
@@ -57,9 +58,9 @@ pub(crate) struct Audited {
     pub(crate) reaches: bool,
     /// A copy of the cluster has written to the series, or to another one of its branch.
     pub(crate) is_contested: bool,
-    /// Of the leader's branch.
+    /// How much the leader's branch has stored.
     pub(crate) extent: Extent,
-    /// The time from which on every point can be restored.
+    /// Every point since this time can be restored.
     pub(crate) restorable_from: Option<WallTime>,
     /// What is damaged or missing, although retention keeps it.
     pub(crate) losses: Vec<String>,
@@ -200,8 +201,11 @@ impl Audit {
         Ok(found)
     }
 
-    /// Retention may have chosen between two full backups of one state while the second was stored. Before
-    /// a floor, a former leader may have deleted one late, and notes show which have to exist.
+    /// Finds a full backup that the last audit kept and that has disappeared since.
+    ///
+    /// Another full backup of the same state replaces it, because retention may have chosen between the two
+    /// while the second was being stored. Those before the floor are ignored: a former leader may have
+    /// deleted one late, and `Fact::Kept` notes show which must exist.
     fn find_vanished(&self, catalog: &Catalog) -> Option<Piece> {
         self.expected.iter().copied().find(|full| {
             catalog.floor(full.series) <= Some(full.end.index)

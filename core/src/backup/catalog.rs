@@ -20,7 +20,7 @@ pub struct Catalog {
     pieces: Vec<Piece>,
     /// Sorted.
     notes: Vec<Note>,
-    /// Full backups without a marker.
+    /// Full backups without a `.verified` marker file.
     pub(super) unmarked: Vec<Piece>,
     /// Full backups of which only the marker is left.
     pub(super) vanished: Vec<Piece>,
@@ -75,7 +75,7 @@ fn parse_temporary(name: &str) -> Option<(Series, Index)> {
 }
 
 impl Catalog {
-    /// From a listing in any order.
+    /// Builds a catalog from file names in any order.
     pub fn of<'a>(names: impl IntoIterator<Item = &'a str>) -> Self {
         let names = BTreeSet::from_iter(names);
         let mut catalog = Self::default();
@@ -99,7 +99,7 @@ impl Catalog {
         catalog
     }
 
-    /// From a target's listing.
+    /// Builds a catalog from a target's listing.
     #[must_use]
     pub fn of_listing(files: &Listing) -> Self {
         Self::of(files.keys().map(String::as_str))
@@ -112,13 +112,13 @@ impl Catalog {
         catalog
     }
 
-    /// Whether a piece counts.
+    /// Whether the target has this piece. A full backup also needs its `.verified` marker.
     #[must_use]
     pub fn has(&self, piece: &Piece) -> bool {
         self.pieces.binary_search(piece).is_ok()
     }
 
-    /// All pieces that count.
+    /// All log pieces and verified full backups.
     #[must_use]
     pub fn pieces(&self) -> &[Piece] {
         &self.pieces
@@ -140,8 +140,8 @@ impl Catalog {
         self.series().chain(others).chain(self.notes.iter().map(|note| note.series)).collect()
     }
 
-    /// All files of a series, in an order in which they can be deleted. Until the last step, what is
-    /// left still names its history, and is not taken for the whole series.
+    /// All files of a series, in a safe order for deletion. If the deletion is interrupted, the remaining
+    /// files still name their history, and are not mistaken for a complete series.
     #[must_use]
     pub fn files_of(&self, series: Series) -> Vec<String> {
         let is_own = |piece: &&Piece| piece.series == series;
@@ -200,7 +200,7 @@ impl Catalog {
         self.label(series).map(|it| (it.branch.history, it.parent.map(|parent| parent.history)))
     }
 
-    /// Oldest first.
+    /// The heartbeats of a series, oldest first.
     pub(super) fn heartbeats(&self, series: Series) -> impl DoubleEndedIterator<Item = Heartbeat> {
         self.notes_of(series).iter().filter_map(Note::heartbeat)
     }
@@ -307,7 +307,7 @@ impl Catalog {
         self.losses_until(series, Index(u64::MAX))
     }
 
-    /// The same, without the entries after `last`, which may have been uploaded during the listing.
+    /// Like `losses`, but ignores entries after `last`, which may have been uploaded during the listing.
     pub(super) fn losses_until(&self, series: Series, last: Index) -> Vec<String> {
         let vanished = self.vanished.iter().filter(|full| full.series == series);
         let mut losses = Vec::from_iter(vanished.map(|full| format!("{full} is missing")));
@@ -350,7 +350,7 @@ impl Catalog {
         holes
     }
 
-    /// No revision in the target is higher: an entry adds at most one.
+    /// An upper bound on the revisions in the target. It relies on each entry adding at most one revision.
     #[must_use]
     pub fn revision_bound(&self) -> i64 {
         let unmarked = self.unmarked.iter().chain(&self.vanished).filter_map(Piece::revision);
@@ -358,7 +358,7 @@ impl Catalog {
         bounds.chain(unmarked).max().unwrap_or(0)
     }
 
-    /// None without a full backup.
+    /// An upper bound on the revisions in one series. None if it has no full backup.
     pub(super) fn revision_bound_of(&self, series: Series) -> Option<i64> {
         let full = self.fulls(series).next_back()?;
         let entries = self.extent(series).index.0 - full.end.index.0;

@@ -1,4 +1,4 @@
-//! Chooses the history that a restore means, and refuses if that could be more than one.
+//! Chooses the history to restore from, and refuses if the request matches more than one.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -27,7 +27,7 @@ pub struct Request {
     pub series: Option<String>,
     /// This cluster's series are ignored.
     pub except: Option<ClusterId>,
-    /// This cluster is meant, or its ancestor if the goal lies before its beginning.
+    /// Restore this cluster's history, or an ancestor's if the goal precedes its start.
     pub prefer: Option<ClusterId>,
 }
 
@@ -35,7 +35,7 @@ pub struct Request {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Overview {
-    /// Which.
+    /// The series that is described.
     pub series: Series,
     /// Its history, if that is known.
     pub history: Option<HistoryId>,
@@ -53,7 +53,8 @@ pub struct Overview {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Recovered {
-    /// It is inexact only at the end of a series of version 0.2.0, which cannot show that it was idle.
+    /// The restored state. It is inexact only at the end of a series of version 0.2.0, which has no
+    /// heartbeats to show that the cluster was idle.
     pub restored: Restored,
     /// The series that it comes from.
     pub series: Series,
@@ -80,7 +81,7 @@ pub struct Recovered {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Refused {
-    /// Why.
+    /// Why the restore was refused.
     pub refusal: Box<Refusal>,
     /// The names of the points that the refusal mentions, in the same order.
     pub offers: Vec<PointName>,
@@ -118,7 +119,7 @@ impl From<Refusal> for Refused {
 }
 
 impl Request {
-    /// A goal in whichever history is meant.
+    /// Requests a goal without naming a series or a cluster.
     #[must_use]
     pub fn new(goal: Goal) -> Self {
         Self { goal, series: None, except: None, prefer: None }
@@ -129,7 +130,7 @@ impl Request {
         self.restore_or_offer(store).map_err(|refused| *refused.refusal)
     }
 
-    /// The same, and a refusal names the points that can be restored instead.
+    /// Like `restore`, but a refusal names the points that can be restored instead.
     pub fn restore_or_offer(&self, store: &mut dyn Store) -> Result<Recovered, Refused> {
         let files = list(store).map_err(Refusal::Unlisted)?;
         let result = self.restore_from(Catalog::of_listing(&files), store);
@@ -248,7 +249,7 @@ fn has_later_commands(replay: &Replay, goal: Goal) -> bool {
 struct Chooser<'a> {
     catalog: &'a Catalog,
     store: &'a mut dyn Store,
-    /// Each takes a restore.
+    /// A cache, because computing an overview requires a restore.
     overviews: BTreeMap<Series, Overview>,
 }
 
@@ -348,7 +349,8 @@ impl Chooser<'_> {
         let (timeline, label) = (Timeline::of(self.catalog, &[series]), self.catalog.label(series));
         let state = match Restorer::new(&timeline, self.store).restore(Goal::Latest) {
             Ok(replay) => Some(replay.state),
-            // Another history may have another key.
+            // Only an unavailable piece is an error. One that cannot be decrypted may belong to another
+            // history with another key.
             Err(Refusal::Unreadable(damage)) if self.is_unavailable(&damage.piece) => {
                 return Err(Refusal::Unreadable(damage));
             }

@@ -10,7 +10,7 @@ use super::piece::MARKER_SUFFIX;
 use super::retention::Plan;
 use super::{Fault, Piece, Series, Store};
 
-/// After so many refusals in a row, only a sample of the following files is tried.
+/// After this many failed deletions in a row, only a sample of the following files is tried.
 const REFUSALS_MAX: usize = 4;
 
 /// Carries out a plan as far as the target allows. Returns the first failure.
@@ -20,7 +20,7 @@ pub(super) fn prune(plan: &Plan, store: &mut dyn Store) -> Option<String> {
     for floor in &plan.floors {
         match deletion.store.touch(&floor.to_string()) {
             Ok(()) => {}
-            // Only the deletions can make room for it.
+            // The target is full, so write the floor after the deletions have made room.
             Err(Fault::Full(_)) => postponed.push(floor),
             Err(fault) => return Some(format!("cannot write {floor}: {fault}")),
         }
@@ -44,13 +44,15 @@ fn describes(name: &str, next: &str) -> bool {
         || marked.is_some_and(|full| Note::keeping(&full).to_string() == name)
 }
 
-/// The fields of the last name that give its series and its kind.
+/// The series and the kind of a unit's last file, as fields of its name.
 fn kind(unit: &[String]) -> impl Iterator<Item = &str> {
     unit.last().into_iter().flat_map(|name| name.split('-').take(4))
 }
 
-/// Deletes items that are ordered by age. A bucket may protect a week of them, so a run of refusals is
-/// crossed in growing steps. After a success, the skipped items are tried backward.
+/// Deletes items that are ordered by age.
+///
+/// A bucket may protect a week's worth from deletion, so after repeated failures this skips ahead in growing
+/// steps. After a success, the skipped items are tried in reverse order.
 pub(super) fn try_each<T>(items: &[T], mut delete: impl FnMut(&T) -> bool) {
     let (mut next, mut refused) = (0, 0_usize);
     while next < items.len() {
@@ -76,7 +78,7 @@ struct Deletion<'a> {
 }
 
 impl Deletion<'_> {
-    /// Stops at the first file that stays. Returns whether all are gone.
+    /// Deletes files in order, up to the first that cannot be deleted. Returns whether all are gone.
     fn delete(&mut self, unit: &[String]) -> bool {
         for name in unit {
             let label = Note::parse(name).filter(|note| matches!(note.fact, Fact::Label(_)));

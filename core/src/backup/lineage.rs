@@ -25,7 +25,8 @@ impl Group {
         self.series[self.series.len() - 1]
     }
 
-    /// When it began to back up, by its own clock. That may have been ahead then, and set back since.
+    /// When the group began to back up, by its own clock. This is the earliest of its timestamps, because the
+    /// clock may have been ahead at first and set back later.
     pub(super) fn born(&self, catalog: &Catalog) -> WallTime {
         let first = self.series[0].begun;
         let Some(label) = self.label else { return first };
@@ -72,9 +73,11 @@ impl Catalog {
         groups
     }
 
-    /// The last entry that is beyond doubt, if a leader has gone on after a later one took the series
-    /// over. Then one of the two leads a copy of the cluster. One heartbeat may just arrive late,
-    /// but a deposed leader cannot confirm its leadership for a second one.
+    /// Detects a leader that kept writing to the series after a later leader took it over, and returns the
+    /// last entry from before the takeover.
+    ///
+    /// One of the two must lead a copy of the cluster. It takes two heartbeats to show this: one may just
+    /// have arrived late, but a deposed leader cannot confirm its leadership for a second.
     pub(super) fn contested_after(&self, series: Series) -> Option<Index> {
         self.notes_of(series).iter().find_map(|note| {
             let Fact::Takeover(term, found) = note.fact else { return None };

@@ -1,4 +1,4 @@
-//! The bytes of a log piece.
+//! The file format of a log piece.
 //!
 //! ```text
 //! magic | version | cluster | the point before the first entry | entries ... | CRC-32C of all that

@@ -79,11 +79,12 @@ impl Extent {
     }
 }
 
-/// A leader's statement that the series held every acknowledged write at some moment.
+/// A leader's record that the series held every acknowledged write at some moment. It is a note in the
+/// target, not a Raft heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Heartbeat {
     pub(crate) term: Term,
-    /// For how many milliseconds it had led by then, by its monotonic clock.
+    /// How long the leader had led by then, in milliseconds of its monotonic clock.
     pub(crate) uptime: u64,
     /// The last stored entry.
     pub(crate) index: Index,
@@ -118,7 +119,7 @@ impl Jump {
     }
 }
 
-/// It displays as its name.
+/// An empty file that records a fact about a series. `Display` gives its file name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Note {
     pub(crate) series: Series,
@@ -133,11 +134,11 @@ pub(crate) enum Fact {
     Floor(Index),
     /// Retention keeps the full backup with this entry and time, although it lies before the floor.
     Kept(Index, WallTime),
-    /// The leader of this term continues the series, and has found that much in it.
+    /// The leader of this term has taken over the series, which had this extent at the time.
     Takeover(Term, Extent),
     /// The leader found that files had disappeared, after the heartbeat with this term and uptime.
     Loss(Term, u64),
-    /// It happened before the entry after this one.
+    /// The clock jumped at some time before the entry that follows this index.
     Clock(Index, Jump),
 }
 
@@ -148,7 +149,7 @@ impl Note {
         let (series, kind) = (Series::parse(&mut fields)?, fields.next()?);
         let numbers = fields.map(|field| u128::from_str_radix(field, 16).ok());
         let numbers: Vec<u128> = numbers.collect::<Option<_>>()?;
-        // A number that is cut off here fails the comparison of the names below.
+        // If this cast truncates a number, the name fails the round-trip check below.
         let at = |place: usize| numbers[place] as u64;
         let time = |place| WallTime(at(place).cast_signed());
         let fact = match (kind, numbers.len()) {

@@ -11,7 +11,8 @@ use crate::raft::{Entry, Index};
 use crate::store::State;
 use crate::store::command::Command;
 
-/// So much of the log is read for a count. The names of the other pieces give an upper limit.
+/// Limits on how much of the log is read to count writes. For the rest, the names of the pieces give an upper
+/// bound.
 const PIECES_MAX: usize = 360;
 const BYTES_MAX: usize = 256 << 20;
 
@@ -23,7 +24,7 @@ pub struct Omitted {
     pub writes: u64,
     /// The entries that were not read. Each may be another write.
     pub unread: u64,
-    /// The point that has them all.
+    /// The restore point that includes all these writes.
     pub last: PointName,
 }
 

@@ -24,7 +24,7 @@ pub(super) const MARKER_SUFFIX: &str = ".verified";
 pub const TEMPORARY_SUFFIX: &str = ".part";
 const ENCRYPTED_SUFFIX: &str = ".age";
 
-/// A place in a history. The time tells it from the same index and term in another history.
+/// A position in a history. The time distinguishes it from the same index and term in another history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Point {
     /// The last entry.
@@ -68,7 +68,7 @@ impl fmt::Display for Series {
     }
 }
 
-/// One file of a backup. It displays as its name.
+/// One file of a backup. `Display` gives its file name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Piece {
     /// The series that it belongs to.

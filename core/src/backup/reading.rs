@@ -14,7 +14,7 @@ use crate::store::State;
 use crate::store::checkpoint::{Loader, Verifier};
 use crate::time::WallTime;
 
-/// No log piece is larger: it is closed after the read that fills it.
+/// The maximum size of a log piece. The writer closes a piece after the log read that fills it.
 const LOG_BYTES_MAX: usize = 4 * limits::UNCOMMITTED_BYTES_MAX;
 
 fn reason(error: DecodeError) -> String {

@@ -1,4 +1,4 @@
-//! The functions that version 0.2.0 has published, on top of today's code.
+//! The public backup API of version 0.2.0, kept for compatibility and implemented with the current code.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;

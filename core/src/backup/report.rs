@@ -57,39 +57,39 @@ pub struct Report {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Fitness {
-    /// It has not finished its first check, or has not reported.
+    /// The member has not finished its first check, or has not reported.
     #[default]
     Unknown,
-    /// It could.
+    /// The member could take over.
     Ready,
-    /// It has no `--backup-to`.
+    /// The member has no `--backup-to`.
     NoTarget,
-    /// It could not, for this reason.
+    /// The member could not take over, for this reason.
     Unable(String),
-    /// It has a key, but the leader does not encrypt.
+    /// The member has an encryption key, but the leader does not encrypt.
     UnusedKey,
 }
 
 impl Fitness {
-    /// Whether the member is known to be able to.
+    /// Whether the member is known to be able to take over.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         matches!(self, Self::Ready | Self::UnusedKey)
     }
 }
 
-/// How far a leader has come.
+/// The leader's backup progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Progress {
-    /// What it has stored under its label.
+    /// The leader's target, branch and key, and the last entry that it has stored there.
     pub(crate) stored: Option<(Record, Index)>,
     /// The series that it writes to.
     pub series: Option<Series>,
     /// From then on, every point can be restored.
     pub restorable_from: Option<WallTime>,
-    /// Every write that was acknowledged before this time is in the backup. With how long ago that
-    /// was, by a monotonic clock.
+    /// Every write acknowledged before this time is in the backup. The duration says how long ago that was,
+    /// by a monotonic clock.
     pub complete: Option<(WallTime, Duration)>,
     /// When the last finished verification of all kept pieces began.
     pub verified: Option<WallTime>,
@@ -97,9 +97,9 @@ pub struct Progress {
     pub log_failure: Option<String>,
     /// Why the last full backup has failed.
     pub full_failure: Option<String>,
-    /// The log is much later than its interval.
+    /// Log uploads lag by much more than the configured interval.
     pub is_lagging: bool,
-    /// A full backup is much later than its interval.
+    /// The next full backup is long overdue.
     pub is_full_overdue: bool,
     /// Why the kept pieces cannot be listed or verified.
     pub check_failure: Option<String>,
@@ -109,7 +109,7 @@ pub struct Progress {
     pub losses: Vec<String>,
     /// The first few series of other histories that a restore could mean.
     pub rivals: Vec<Series>,
-    /// The first few series that only `backup prune` deletes, beside those.
+    /// The first few series, other than `rivals`, that only `backup prune` deletes.
     pub leftovers: Vec<Series>,
 }
 

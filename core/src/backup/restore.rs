@@ -13,7 +13,7 @@ use crate::raft::{Entry, Index};
 use crate::store::State;
 use crate::time::WallTime;
 
-/// At most so many points are offered instead of a time. Each takes a replay.
+/// The maximum number of points offered for an ambiguous time. Each one costs a replay.
 const OFFERS_MAX: usize = 4;
 
 /// The restore point that is wanted.
@@ -32,18 +32,18 @@ pub enum Goal {
 /// A piece that cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damaged {
-    /// Which.
+    /// The unusable piece.
     pub piece: Piece,
-    /// Why.
+    /// Why it cannot be used.
     pub reason: String,
 }
 
 /// The state at a restore point.
 #[derive(Debug)]
 pub struct Restored {
-    /// It has no unfinished work.
+    /// The restored state, with no unfinished work.
     pub state: State,
-    /// The point that it stands at.
+    /// The point that was restored.
     pub point: Point,
     /// False if the backup ends before the wanted time, and so may lack writes.
     pub is_exact: bool,
@@ -51,16 +51,16 @@ pub struct Restored {
     pub damaged: Vec<Damaged>,
 }
 
-/// Why the pieces in a target do not give a goal.
+/// Why a goal cannot be restored from the pieces in a target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RestoreError {
-    /// It lies before this full backup, which is the oldest; none if there is no full backup.
+    /// The goal precedes this full backup, which is the oldest. None if there is no full backup.
     TooEarly(Option<Piece>),
     /// Two clusters wrote these series at the same time.
     Ambiguous(Series, Series),
-    /// The pieces do not reach it.
+    /// The usable pieces end before the goal.
     Unreached {
-        /// The last point before it that can be restored, and its revision.
+        /// The last point before the goal that can be restored, and its revision.
         last: Option<(Point, i64)>,
         /// The pieces that could not be used.
         damaged: Vec<Damaged>,
@@ -108,7 +108,7 @@ enum Stop {
     Revision(i64),
 }
 
-/// A state on its way to a goal.
+/// A state onto which log entries are being replayed.
 pub(super) struct Replay {
     pub(super) state: State,
     pub(super) point: Point,
@@ -156,7 +156,7 @@ impl<'a> Restorer<'a> {
         Self { timeline, source, backoff: Backoff::default(), faults: Vec::new() }
     }
 
-    /// For a time after the end of the backup, it gives that end, and says that this is not exact.
+    /// Restores a goal. For a time after the end of the backup, it restores the end and clears `is_exact`.
     pub(super) fn restore(&mut self, goal: Goal) -> Result<Replay, Refusal> {
         match goal {
             Goal::Latest => self.restore_entry(self.timeline.last),

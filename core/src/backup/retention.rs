@@ -20,25 +20,25 @@ const HOUR: Duration = Duration::from_secs(3_600);
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 const WEEK: Duration = Duration::from_secs(7 * 24 * 3_600);
 
-/// So many emptied series keep their label. Without it, a former leader's late upload would pass for
-/// another history.
+/// The number of emptied series that keep their label. Without the label, a former leader's late upload would
+/// be mistaken for another history.
 const EMPTY_SERIES_KEPT: usize = 3;
-/// A series keeps the notes of so many takeovers.
+/// The number of takeover notes that a series keeps.
 const TAKEOVERS_KEPT: usize = 2;
 
 /// `--backup-keep`
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
-    /// Every point of this time stays restorable. Time without a leader does not count.
+    /// Every point within this period before now stays restorable. Time without a leader does not count.
     pub window: Duration,
-    /// The first full backup of so many days is kept. Days without a backup do not count.
+    /// The number of days whose first full backup is kept. Days without a backup do not count.
     pub days: usize,
     /// The same for weeks.
     pub weeks: usize,
 }
 
 impl Retention {
-    /// Keeps what either keeps.
+    /// A policy that keeps everything that either of the two keeps.
     pub(crate) fn join(self, other: Self) -> Self {
         Self {
             window: self.window.max(other.window),
@@ -51,19 +51,20 @@ impl Retention {
 /// What retention does next.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
-    /// These are stored first, so that no deletion is taken for a loss.
+    /// New floor notes. They are stored before anything is deleted, so that no deletion is mistaken for a
+    /// loss.
     pub(super) floors: Vec<Note>,
     /// The notes that full backups before a floor do not have yet.
     pub(super) kept_notes: Vec<Note>,
     /// The notes of lost full backups that retention would have deleted by now.
     pub(super) expired_losses: Vec<Note>,
-    /// Deleting them in this order leaves a valid backup after each step.
+    /// The files to delete. This order leaves a valid backup after each step.
     pub(super) obsolete: Vec<String>,
     /// The full backups that stay.
     pub(super) kept: BTreeSet<Piece>,
 }
 
-/// The heartbeats of a branch, oldest first, each with the least time that has passed since.
+/// The heartbeats of a branch, oldest first, each with a lower bound on its age.
 struct Ages(Vec<(Heartbeat, Series, Duration)>);
 
 impl Ages {
@@ -93,13 +94,13 @@ impl Ages {
         self.0.iter_mut().for_each(|(.., age)| *age = age.saturating_add(passed));
     }
 
-    /// The place from which on all heartbeats include an entry.
+    /// The position of the first heartbeat such that it and all later ones include the entry.
     fn first_with(&self, index: Index) -> Option<usize> {
         let without = self.0.iter().rposition(|(beat, ..)| beat.applied < index);
         Some(without.map_or(0, |place| place + 1)).filter(|place| *place < self.0.len())
     }
 
-    /// The entry was committed at least so long ago.
+    /// A lower bound on the time since the entry was committed.
     fn of_entry(&self, index: Index) -> Duration {
         self.first_with(index).map_or(Duration::ZERO, |place| self.0[place].2)
     }
@@ -141,7 +142,8 @@ impl Ages {
         firsts
     }
 
-    /// The daily or weekly full backups. A clock that invents periods pushes none out before its time.
+    /// The daily or weekly full backups to keep. A backup also stays until its monotonic age reaches `count`
+    /// periods, so a wall clock that jumps ahead cannot expire it early.
     fn periodic(&self, fulls: &[Piece], period: Duration, count: usize) -> Vec<Piece> {
         let mut firsts = self.first_of_each(fulls, period);
         let newest = firsts.split_off(firsts.len().saturating_sub(count));
@@ -220,7 +222,8 @@ impl Planner<'_> {
         plan
     }
 
-    /// This also covers the full backups that version 0.3.0 has deleted without their notes.
+    /// The notes of lost full backups that retention would no longer keep. This includes those that version
+    /// 0.3.0 deleted without deleting their notes.
     fn expired_losses(&self, own: &[Series], fulls: &[Piece], ages: &Ages) -> Vec<Note> {
         let lost = Vec::from_iter(own.iter().flat_map(|series| self.catalog.lost_fulls(*series)));
         let mut all = [&lost[..], fulls].concat();
@@ -273,12 +276,12 @@ impl Planner<'_> {
         let logs = catalog.logs_after(series, Index(0)).map(|(_, piece)| piece);
         let logs = logs.filter(|log| log.end.index <= floor).map(Piece::to_string);
         match has_expired {
-            // From its end, so that no log piece is left without the pieces before it.
+            // Delete the newest first, so that no log piece is left without the pieces before it.
             true => plan.obsolete.extend(logs.rev().chain(fulls)),
             false => plan.obsolete.extend(fulls.chain(logs)),
         }
         let before = |limit| move |it: &&Piece| it.series == series && it.end.index < limit;
-        // One that has only lost its marker may be all that the log after it can start from.
+        // An unmarked full backup may only have lost its marker, and be the only base for the log after it.
         let spans = self.intact.spans(series);
         let is_spare = |full: &&Piece| {
             let index = full.end.index;

@@ -27,7 +27,7 @@ pub enum Fault {
     Missing,
     /// It was read, and is not what it should be.
     Damaged(String),
-    /// It is encrypted with a key that is not at hand.
+    /// The file is encrypted with a key that is not available.
     Locked(String),
     /// The target is unreachable, throttles, or denies the request.
     Unavailable(String),
@@ -52,7 +52,8 @@ impl fmt::Display for Fault {
 pub(crate) struct KeyId(u64);
 
 impl KeyId {
-    /// Stands for a key of which only its use is known. Fingerprints are odd.
+    /// Stands for a key that was used, but whose fingerprint is unknown. It cannot collide with a real
+    /// fingerprint, because those are odd.
     pub(crate) const UNKNOWN: Self = Self(2);
 
     fn of(public: &str) -> Self {
@@ -112,7 +113,7 @@ pub trait Store: Fetch {
     /// Creates the target, if it is a directory.
     fn prepare(&mut self) -> Result<(), Fault>;
 
-    /// All files. It fails rather than leave out a file that exists from its start to its end.
+    /// Lists all files. It must fail rather than omit a file that exists for the whole duration of the call.
     fn files(&mut self) -> Result<Listing, Fault>;
 
     /// The files whose names begin with `prefix`. A bucket finds them without listing the others.
@@ -136,8 +137,10 @@ pub trait Store: Fetch {
     fn delete(&mut self, name: &str) -> Result<(), Fault>;
 }
 
-/// Repeats requests to a target that is unavailable. The pauses double, and add up to 16 seconds. They
-/// start again only after an answer, so an outage costs that time once.
+/// Retries requests to an unavailable target.
+///
+/// The pauses double, and add up to about 16 seconds. The count is reset only when the target responds, so an
+/// outage costs that time once, not once per request.
 #[derive(Debug, Default)]
 pub(super) struct Backoff {
     failures: u32,

@@ -14,14 +14,14 @@ use crate::history::History;
 use crate::identity::{ClusterId, MemberId};
 use crate::time::WallTime;
 
-/// A new leader compares at most so many groups of series with its log.
+/// The maximum number of groups of series that a new leader compares with its log.
 const CANDIDATES_MAX: usize = 16;
 
 /// What a new leader finds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Survey {
     pub(crate) keys: KeyRing,
-    /// The one that reaches furthest is the last.
+    /// The series that the leader might continue. The one that reaches furthest is the last.
     pub(crate) candidates: Vec<Candidate>,
     /// What the parent history has stored.
     pub(crate) parent: Extent,
@@ -34,7 +34,7 @@ pub(crate) struct Survey {
 pub(crate) struct Candidate {
     pub(crate) series: Series,
     pub(crate) label: Option<Label>,
-    /// Of the whole branch.
+    /// How much the whole branch has stored.
     pub(crate) extent: Extent,
     /// The end of its last piece, which is compared with the leader's log.
     pub(crate) end: Option<Point>,
@@ -47,8 +47,10 @@ pub(crate) struct Candidate {
 }
 
 impl Candidate {
-    /// The times in doubt if its last leader's clock was later than `now`. If it was so for that whole
-    /// term, the jump ahead has happened at a restart, where no member could notice it.
+    /// The range of unreliable times, if the last leader's clock was later than `now`.
+    ///
+    /// If it was later for that whole term, it jumped ahead during a restart, when no member could notice, so
+    /// the range starts earlier.
     pub(crate) fn jump_to(&self, now: WallTime) -> Option<Jump> {
         let [before, first, to] = self.times.filter(|[.., last]| *last > now + CLOCK_TOLERANCE)?;
         Some(Jump { from: if now < first { before.min(now) } else { now }, to })
@@ -147,7 +149,8 @@ pub(super) fn probe(
         return Ok(());
     }
     let shows = |files| expected.is_none_or(|it| has_stored(&Catalog::of_listing(&files), it));
-    // The label and the heartbeats are few, and are usually enough. Both kinds begin with this letter.
+    // The label and the heartbeats are few, and usually suffice. The prefix `h` matches both `history` and
+    // `heartbeat`.
     let notes = series.and_then(|series| store.files_with_prefix(&format!("{series}-h")).ok());
     if !(notes.is_some_and(shows) || shows(list_once(store)?)) {
         return Err("its target lacks what the leader has stored. Give all members the same \

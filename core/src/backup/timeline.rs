@@ -8,15 +8,15 @@ use crate::plant::Bug;
 use crate::raft::{Entry, Index};
 use crate::time::WallTime;
 
-/// At most so many log pieces are read to find a time. More are needed only if the clock jumps.
+/// The limit on log pieces that are read to locate a time. Several are needed only if the clock jumped.
 const SEARCHED_MAX: usize = 16;
 
 /// Reads a log piece, if that is possible.
 type ReadLog<'a> = &'a mut dyn FnMut(&Piece) -> Option<(Point, Vec<Entry>)>;
 
-/// See the module.
+/// The pieces, heartbeats and clock jumps of one history, merged from its series.
 pub(super) struct Timeline {
-    /// By their last entry. Full backups without a marker are included, because a restore verifies them.
+    /// Sorted by last entry. Full backups without a marker are included, because a restore verifies them.
     pieces: Vec<Piece>,
     heartbeats: Vec<Heartbeat>,
     jumps: Vec<Jump>,
@@ -101,7 +101,7 @@ impl Timeline {
         self.pieces.iter().find(|piece| piece.end.index == point.index && piece.end != point)
     }
 
-    /// Until when no write followed this point.
+    /// The time up to which the cluster is known to have been idle after this point.
     pub(super) fn idle_until(&self, point: Point) -> WallTime {
         let is_there = |it: &&Heartbeat| it.index <= point.index && it.stamp == point.time;
         let heartbeat = self.heartbeats.iter().filter(is_there).max().map(|it| it.time);
@@ -129,7 +129,7 @@ impl Timeline {
             || !stamped.is_sorted_by_key(|piece| piece.end.time > time)
     }
 
-    /// The places at which the log passes a time. With a right clock there is at most one.
+    /// The positions at which the log's timestamps cross `time`. With a correct clock there is at most one.
     pub(super) fn cuts(&self, time: WallTime, read: ReadLog<'_>) -> Vec<Cut> {
         let pieces = self.around(time);
         let next = pieces.iter().skip(1).map(|piece| Some(piece.end)).chain([None]);

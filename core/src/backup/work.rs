@@ -55,7 +55,7 @@ pub(crate) enum Step {
         full: FullOrder,
     },
     Audit(Audit),
-    /// With the ends of the branch's pieces that lie within it.
+    /// Verifies a piece, and compares it with the end points of the branch's pieces that lie within it.
     Verify(Piece, Vec<Point>),
 }
 
@@ -64,7 +64,7 @@ pub(crate) enum Step {
 pub(crate) struct FullOrder {
     pub(crate) series: Series,
     pub(crate) taken: WallTime,
-    /// Only for the first one of a series.
+    /// Set only for the first full backup of a series.
     pub(crate) label: Option<Label>,
     /// What an earlier attempt may have stored.
     pub(crate) attempted: Option<Piece>,
@@ -83,12 +83,13 @@ pub(crate) enum Outcome {
     Mixed(Piece),
     /// The key file has another key now. Nothing was written.
     KeyChanged,
-    /// With the full backup that may have been stored all the same.
+    /// The reason, and the full backup that may have been stored despite the failure.
     Failed(String, Option<Piece>),
 }
 
 impl Task {
-    /// A driver runs so many tasks at a time, so that a slow one does not hold up the log.
+    /// The number of task queues. A driver runs them concurrently, so that a slow task does not delay log
+    /// uploads.
     pub const QUEUES: usize = 4;
 
     /// The queue that the task belongs in.
@@ -259,7 +260,8 @@ impl FullOrder {
         let piece = piece.map_err(|error| damaged(error.rule))?;
         let piece = Piece { is_encrypted: keys.current.is_some(), ..piece };
         self.attempted = Some(piece);
-        // What cannot be decrypted here is checked before it is encrypted.
+        // Without the private key the upload cannot be decrypted and verified afterward, so verify the
+        // plaintext while it is uploaded.
         let (mut start, mut check) = (Some(start), is_sealed(keys, &piece).then(FullCheck::new));
         upload(store, keys, &piece, &mut || {
             let bytes = start.take().map_or_else(&mut *checkpoint, Ok)?;
@@ -360,7 +362,7 @@ pub(super) fn store_note(store: &mut dyn Store, note: &Note) -> Result<(), Strin
     touch(store, &note.to_string())
 }
 
-/// A member repeats the whole task if this fails.
+/// Lists the target without retries, because the member repeats the whole task after a failure.
 pub(super) fn list_once(store: &mut dyn Store) -> Result<Listing, String> {
     store.files().map_err(|fault| match fault {
         Fault::Missing => format!("cannot list the backup: {NO_TARGET}"),

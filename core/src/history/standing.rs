@@ -12,11 +12,10 @@
 //! | the same | initial member | if that began empty, and has not proposed a key of its own |
 //! | joins or repairs itself | any | yes: it has nothing to lose |
 //!
-//! The fourth row keeps out a host that a restore missed. The restored members do not hear it, so it
-//! cannot win their first election, and alone it is no quorum. A host that is restored late confirms the
-//! new history once that has a quorum, or when the operator names it.
-//! The members that committed the key have it in their logs, so they
-//! never wait for each other.
+//! The fourth row excludes a host that was left out of a restore. The restored members ignore it, so it
+//! cannot win their first election, and it has no quorum alone. A host that is restored late confirms the new
+//! history once that has a quorum, or when the operator names it. The members that committed the key have it
+//! in their logs, so they never wait for each other.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -30,7 +29,7 @@ use crate::raft::Term;
 
 /// The random part of a cluster key. The rest describes its history: see [`Root::stamp`].
 const SECRET_BYTES: usize = 16;
-/// That part, the foundation and the term. A checksum follows.
+/// The length of the random part, the foundation and the term together. A checksum follows them.
 const STAMPED_BYTES: usize = SECRET_BYTES + 8 + 4;
 
 /// The state that a history began with, as its hash.
@@ -38,10 +37,10 @@ const STAMPED_BYTES: usize = SECRET_BYTES + 8 + 4;
 pub struct Foundation(pub(crate) u64);
 
 impl Foundation {
-    /// That of a bootstrap.
+    /// The foundation of a cluster that was bootstrapped empty.
     pub const EMPTY: Self = Self(0);
 
-    /// That of a restored state with this hash.
+    /// The foundation of a cluster that was restored from a state with this hash.
     #[must_use]
     pub fn restored(hash: u64) -> Self {
         Self(hash.max(1))
@@ -52,7 +51,7 @@ impl Foundation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Root {
     id: HistoryId,
-    /// The foundation, and the low bits of the term in which the key was drawn. None if the leader did
+    /// The foundation, and the low bits of the term in which the key was generated. None if the leader did
     /// not know the foundation, or ran a version before 0.3.0.
     beginning: Option<(Foundation, u32)>,
 }
@@ -90,7 +89,8 @@ impl Root {
         self.id
     }
 
-    /// A leader proposes one key in its term, so two keys of one term are of two histories.
+    /// Whether the two keys must belong to different histories. A leader proposes only one key, so a history
+    /// cannot have two from the same term.
     fn excludes(self, other: Self) -> bool {
         self.id != other.id && self.beginning.is_some() && self.beginning == other.beginning
     }
@@ -100,7 +100,7 @@ impl Root {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Stage {
-    /// It joins, repairs itself, or has nothing to lose.
+    /// The member is joining, is repairing itself, or has no data to lose. It may talk to any peer.
     #[default]
     Open,
     /// An initial member that has not applied a cluster key yet.
@@ -114,10 +114,10 @@ pub enum Stage {
     },
     /// It has applied a cluster key.
     Member {
-        /// That key.
+        /// What that key says about the history.
         root: Root,
-        /// Differs from the root's after `--force-new-cluster`. None while the member catches up for
-        /// the first time, because it may replay entries from before that.
+        /// The history's ID, which differs from the root's after `--force-new-cluster`. None while the member
+        /// catches up for the first time, because it may still be replaying entries from before the fork.
         id: Option<HistoryId>,
     },
     /// It has data of a version before 0.3.0, and has not applied a cluster key yet.

@@ -1,4 +1,5 @@
-//! What a state lacks that was made of a damaged checkpoint, and which later entries still apply to it.
+//! Tracks the data that is missing from a state salvaged from a damaged checkpoint, and decides which later
+//! entries can still be applied to it.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -10,7 +11,7 @@ use crate::store::command::Body;
 use crate::store::v3::{Compare, CompareTarget, Interval, Op, Put, Txn, Write};
 use crate::store::{State, v2};
 
-/// See the module.
+/// What is missing or unreliable in a partially salvaged state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Gaps {
@@ -22,7 +23,8 @@ pub struct Gaps {
     pub outdated_ranges: Vec<Interval>,
     /// The writes after the checkpoint that were skipped, because their results depend on what is lost.
     pub skipped: u64,
-    /// Later revisions may be lower than they were. None if all are exact.
+    /// The last revision known to match the original cluster's. Later writes may have lower revisions than
+    /// they had there. None if all match.
     pub exact_until: Option<i64>,
     /// Leases may be lost. Those that keys refer to have [`Self::LEASE_TTL`].
     pub lacks_leases: bool,
@@ -51,7 +53,8 @@ impl Gaps {
     /// The TTL that replaces a lost one, in seconds.
     pub const LEASE_TTL: u64 = 3_600;
 
-    /// Whether a command does to this state what it did to the complete one. If not, that is recorded.
+    /// Whether a command has the same effect on this state as it had on the complete one, and so can be
+    /// applied. If not, this records the consequences of skipping it.
     pub(super) fn admits(&mut self, body: &Body, state: &State) -> bool {
         let is_known = match body {
             // The history is gone, and the revision may not be the one that was meant.
