@@ -1,4 +1,4 @@
-//! What an endpoint answers: the client's side of HTTP/1.1, and a proxy that passes it on.
+//! Fuzzes HTTP/1.1 responses: the client's parser, and the proxy that forwards them.
 
 use bytes::BytesMut;
 use quorra_core::time::{Duration, Instant, Now, WallTime};
@@ -12,7 +12,8 @@ use crate::pieces;
 const CLIENT: ConnectionId = ConnectionId(0);
 const CLIENT_URL: &str = "http://127.0.0.1:1";
 
-/// Any split of an answer means the same, and a proxy keeps its invariants whatever it is told.
+/// Checks that a response parses the same however it is split, and that no response breaks the proxy's
+/// invariants.
 pub fn run(bytes: &[u8]) {
     for method in [Method::Get, Method::Head] {
         let whole = read(&method, &[bytes]);
@@ -24,7 +25,7 @@ pub fn run(bytes: &[u8]) {
     pass_on(&pieces::split(bytes), &[]);
 }
 
-/// An answer, put together; what came before an error does not count.
+/// Parses a response into its head, its body and whether it is complete. An error discards all three.
 fn read(method: &Method, pieces: &[&[u8]]) -> Result<(Option<Head>, BytesMut, bool), Malformed> {
     let mut connection = Connection::new();
     let headers = Headers::default();
@@ -52,7 +53,8 @@ fn members() -> String {
     format!("{head}Content-Length: {}\r\n\r\n{body}", body.len())
 }
 
-/// A proxy whose peer tells it `members`, and whose endpoint answers `answer` to a client.
+/// Runs a proxy that receives `members` as a peer's member list, and then `answer` as an endpoint's response
+/// to a forwarded request.
 fn pass_on(members: &[&[u8]], answer: &[&[u8]]) {
     let options = Options {
         read_only: false,
@@ -81,12 +83,12 @@ fn pass_on(members: &[&[u8]], answer: &[&[u8]]) {
 struct Driver {
     proxy: Proxy,
     now: Now,
-    /// The connection that was asked for last.
+    /// The connection that the proxy dialed last.
     dialed: Option<ConnectionId>,
 }
 
 impl Driver {
-    /// Opens the connection that was asked for, and lets its other side say this and go.
+    /// Completes the last dial, delivers `pieces` from the remote side, and half-closes the connection.
     fn tell(&mut self, pieces: &[&[u8]]) {
         let Some(id) = self.dialed.take() else { return };
         self.input(Input::Connected(id));

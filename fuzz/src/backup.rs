@@ -26,7 +26,7 @@ pub fn run(bytes: &[u8]) {
     let _intact = intact_pieces(bytes);
 }
 
-/// The same, and returns how many pieces are intact.
+/// Like `run`, but returns how many pieces are intact.
 #[must_use]
 pub fn intact_pieces(bytes: &[u8]) -> usize {
     let end = bytes.windows(2).position(|pair| pair == b"\n\n").map_or(bytes.len(), |at| at + 2);

@@ -1,7 +1,7 @@
-//! A decoder with a planted mistake, to prove that the harness finds mistakes.
+//! A decoder with a deliberate bug, to prove that the harness finds bugs.
 
-/// Sums length-prefixed blocks, and believes the lengths: it must fail on mutations of a corpus
-/// that is well-formed.
+/// Sums length-prefixed blocks without checking their lengths, so mutations of a valid corpus must make it
+/// panic.
 pub fn run(bytes: &[u8]) {
     let mut rest = bytes;
     let mut sum = 0_u64;

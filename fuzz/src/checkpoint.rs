@@ -1,4 +1,4 @@
-//! The checkpoint's loader: what a member starts from, and what a leader sends it.
+//! Fuzzes the checkpoint loader, which reads checkpoints at startup and snapshots from the leader.
 
 use bytes::Bytes;
 use quorra_core::codec::DecodeError;
@@ -8,8 +8,8 @@ use quorra_core::store::checkpoint::{self, Loader};
 
 use crate::pieces;
 
-/// The bytes as they are, and once more with checksums that hold: either they are refused, or the
-/// state keeps its rules. Where they were cut makes no difference.
+/// Loads the input as it is, and again with corrected checksums. It must be rejected or give a state whose
+/// invariants hold, however it is split.
 pub fn run(bytes: &[u8]) {
     check(bytes);
     check(&checkpoint::reseal(bytes));

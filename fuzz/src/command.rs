@@ -11,11 +11,11 @@ use quorra_core::time::WallTime;
 
 use crate::pieces;
 
-/// Work is cut small, so that much of it is unfinished when the next thing happens.
+/// Tiny slices, so that even small operations take several.
 const SLICE_KEYS: usize = 3;
 
-/// Each block is a command. What can be decoded comes back when it is encoded again; it is
-/// applied, and the state's rules hold; a checkpoint of the state is the state.
+/// Treats each block as a command. One that decodes must survive an encoding round trip, and keep the state's
+/// invariants when applied. The final state must survive a checkpoint round trip.
 pub fn run(bytes: &[u8]) {
     let mut state = State::new(SLICE_KEYS);
     for (index, payload) in (1..).map(Index).zip(pieces::blocks(bytes)) {
@@ -47,7 +47,7 @@ fn apply(state: &mut State, index: Index, payload: Bytes) {
     state.check();
 }
 
-/// A command comes back as it was.
+/// Asserts that a command survives an encoding round trip.
 pub(crate) fn check(command: &Command) {
     let again = Command::decode(command.encode());
     assert_eq!(again.as_ref(), Ok(command), "what is encoded is decoded");

@@ -1,4 +1,4 @@
-//! etcd's snapshots: files that come from anywhere.
+//! Fuzzes the import of etcd snapshot files, which are untrusted.
 
 use bytes::Bytes;
 use quorra_core::codec::Reader;
@@ -8,15 +8,15 @@ use quorra_core::store::checkpoint::Loader;
 use quorra_core::store::import::{import, import_v2, survey};
 use quorra_core::store::membership::Membership;
 
-/// The bytes as a file, and as the pages of one, the last of which is the root. Either they are
-/// refused, or the state keeps its rules, and a member can start from it.
+/// Imports the input as a whole file, and again as a list of pages that ends with the root. It must be
+/// rejected, or give a state that keeps its invariants and survives a checkpoint round trip.
 pub fn run(bytes: &[u8]) {
     let bytes = Bytes::copy_from_slice(bytes);
     let _refused = check(&bytes);
     let _refused = check(&file(bytes));
 }
 
-/// Each block is a page, whose end may be missing as far as it is empty.
+/// Builds a file with valid meta pages. Each block becomes a page, padded with zeros.
 fn file(blocks: Bytes) -> Bytes {
     let (mut reader, mut pages) = (Reader::new(blocks), Vec::new());
     while let Ok(page) = reader.block() {

@@ -6,7 +6,7 @@ use quorra_core::codec::Write;
 
 use crate::pieces;
 
-/// The bytes as a segment, and as the records of one.
+/// Reads the input as a raw segment, and again as a list of records with valid framing.
 pub fn run(bytes: &[u8]) {
     for segment in [bytes, &segment(bytes)] {
         let as_last = committed_entries(segment, true);

@@ -12,8 +12,10 @@ use crate::question::{Asked, call};
 
 const MESSAGE_BYTES_MAX: usize = 4 << 10;
 
-/// Any split of the bytes gives the same messages. Each is read as a request of every method: what
-/// can be decoded comes back when it is encoded again, and is answered or becomes a question.
+/// Checks that any split of the input gives the same messages, then tries each as a request of several
+/// methods.
+///
+/// One that decodes must survive an encoding round trip, and lead to a response or a request to the replica.
 pub fn run(bytes: &[u8]) {
     let whole = read(&[bytes]);
     assert_eq!(whole, read(&pieces::split(bytes)), "any split gives the same messages");

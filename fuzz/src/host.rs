@@ -11,9 +11,10 @@ const TESTED: ConnectionId = ConnectionId(0);
 const LATER: ConnectionId = ConnectionId(2);
 const HTTP2: &[u8] = b"PRI * HTTP/2";
 
-/// A member serves the next client whatever this one sent, restarts from its disk, and answers the
-/// same however the bytes were split. Calls of one HTTP/2 connection run side by side: there the
-/// split decides who comes first.
+/// Checks that after any input the member still serves other clients, and can restart from its disk.
+///
+/// Responses must also be the same however the input is split. HTTP/2 is exempt, because its streams run
+/// concurrently and the split affects their order.
 pub fn run(bytes: &[u8]) {
     let whole = session(Listener::Client, &[bytes]);
     let cut = session(Listener::Client, &pieces::split(bytes));
@@ -23,13 +24,14 @@ pub fn run(bytes: &[u8]) {
     session(Listener::Peer, &pieces::split(bytes));
 }
 
-/// What came back, and the state's hash a little later.
+/// Sends the input on one connection. Returns the responses, and the state's hash shortly afterward.
 fn session(listener: Listener, pieces: &[&[u8]]) -> (Vec<u8>, Option<u64>) {
     let mut member = Member::started();
     member.open(TESTED, listener);
     pieces.iter().for_each(|piece| member.send(TESTED, piece));
     member.half_close(TESTED);
-    // What has a time to live of nothing goes at the next turn, however many there were.
+    // Let keys with a zero TTL expire, so that the hash does not depend on the number of event-loop
+    // iterations that the input took.
     (0..20).for_each(|_| member.wait());
     let hash = member.state_hash().map(|(_, hash)| hash);
     let answers = member.take(TESTED);
@@ -39,7 +41,7 @@ fn session(listener: Listener, pieces: &[&[u8]]) -> (Vec<u8>, Option<u64>) {
     (without_numbers(&answers), hash)
 }
 
-/// What `/metrics` and `/debug/vars` count depends on how much has come in so far.
+/// Removes digits, because the counters in `/metrics` and `/debug/vars` depend on how much input has arrived.
 fn without_numbers(answers: &[u8]) -> Vec<u8> {
     let mut text = http1::without_interim(answers);
     text.retain(|byte| !byte.is_ascii_digit());

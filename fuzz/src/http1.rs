@@ -7,7 +7,7 @@ use quorra_net::http1::Connection;
 
 use crate::pieces;
 
-/// Small enough to be met.
+/// Limits that are small enough for fuzz inputs to reach.
 const LIMITS: Limits = Limits {
     head_bytes: 300,
     form_bytes: 40,
@@ -17,14 +17,14 @@ const LIMITS: Limits = Limits {
 };
 const NOW: Now = Now { monotonic: Instant(1 << 40), wall: WallTime(0) };
 
-/// Any split of the input gives the same output, and a connection that is given up ends.
+/// Checks that any split of the input gives the same output, and that an abandoned connection is closed.
 pub fn run(bytes: &[u8]) {
     let whole = without_interim(&outputs(&[bytes]));
     let cut = without_interim(&outputs(&pieces::split(bytes)));
     assert!(whole == cut, "any split of the input gives the same output");
 }
 
-/// Whether a client is told to go on depends on whether it has done so already.
+/// Removes `100 Continue` responses. Whether one is sent depends on whether the body has already arrived.
 pub(crate) fn without_interim(output: &[u8]) -> Vec<u8> {
     const INTERIM: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
     let (mut kept, mut rest) = (Vec::with_capacity(output.len()), output);
@@ -58,7 +58,7 @@ fn outputs(pieces: &[&[u8]]) -> BytesMut {
     out
 }
 
-/// Answers every request with what it was, in one of three ways.
+/// Echoes every request, in a streamed, lazy or full body depending on the method.
 fn serve(connection: &mut Connection, out: &mut BytesMut) {
     while let Some(event) = connection.next_event(NOW) {
         let Event::Request(stream, request) = event else { panic!("HTTP/1.1 has only requests") };
@@ -90,7 +90,7 @@ fn stream_out(connection: &mut Connection, stream: StreamId, content: &Bytes) {
     connection.end(stream, Vec::new());
 }
 
-/// Ten bytes at a time; it may know how many there are.
+/// A lazy body that yields ten bytes at a time. The flag says whether it announces its length.
 #[derive(Debug)]
 struct Slow(Bytes, bool);
 

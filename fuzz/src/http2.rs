@@ -8,7 +8,7 @@ use quorra_net::http2::{Connection, PREFACE};
 
 use crate::pieces;
 
-/// Small enough to be met.
+/// Limits that are small enough for fuzz inputs to reach.
 const LIMITS: Limits = Limits {
     head_bytes: 300,
     form_bytes: 40,
@@ -20,8 +20,8 @@ const NOW: Now = Now { monotonic: Instant(1 << 40), wall: WallTime(0) };
 /// Length, type, flags and stream (RFC 9113, 4.1).
 const FRAME_HEADER_BYTES: usize = 9;
 
-/// Any split of the input gives the same output where answers come behind all of it, and answers
-/// between the pieces break nothing.
+/// Checks that any split gives the same output if the server responds after all input, and that the output
+/// consists of whole frames even if it responds between the pieces.
 pub fn run(bytes: &[u8]) {
     let input = [PREFACE, bytes].concat();
     let whole = outputs(&[&input], false);
@@ -47,7 +47,7 @@ fn outputs(pieces: &[&[u8]], at_once: bool) -> BytesMut {
     out
 }
 
-/// Answers every request, as the client reads.
+/// Responds to every request and drains the output, like a client that keeps reading.
 fn serve(connection: &mut Connection, out: &mut BytesMut) {
     loop {
         connection.read_on(NOW);
@@ -65,7 +65,7 @@ fn serve(connection: &mut Connection, out: &mut BytesMut) {
     }
 }
 
-/// In one of three ways.
+/// Sends a unary gRPC response, a streamed one or a 404, depending on the length of the path.
 fn answer(connection: &mut Connection, stream: StreamId, request: Request) {
     let echo = request.body.clone();
     match request.path.len() % 3 {
@@ -80,7 +80,7 @@ fn answer(connection: &mut Connection, stream: StreamId, request: Request) {
     }
 }
 
-/// What goes out is whole frames.
+/// Asserts that the output consists of whole frames.
 fn frames(mut output: &[u8]) {
     while let Some((head, rest)) = output.split_first_chunk::<FRAME_HEADER_BYTES>() {
         let length = usize::from(head[0]) << 16 | usize::from(head[1]) << 8 | usize::from(head[2]);

@@ -1,4 +1,5 @@
-//! `quorra.Insight`: one request, as JSON or protobuf, to every method of a member that has a past.
+//! Fuzzes `quorra.Insight`: sends one request, as JSON and protobuf, to every method of a member that has
+//! some key history.
 
 use quorra_net::host::{ConnectionId, Listener};
 use quorra_net::proto::Declared;
@@ -8,7 +9,7 @@ use quorra_net::{http2, json};
 use crate::member::Member;
 
 const CLIENT: ConnectionId = ConnectionId(0);
-/// What fits one frame of HTTP/2.
+/// Keeps a request within one HTTP/2 frame.
 const REQUEST_BYTES_MAX: usize = 8 << 10;
 
 /// The keys are `/a/b`, `/a/c:d` and three bytes 0xff.
@@ -23,7 +24,7 @@ const PAST: [(&str, &str); 8] = [
     ("/v2/keys/a/_hidden?value=1", ""),
 ];
 
-/// No request changes the state, whether it is answered, refused, or left while it goes on.
+/// Checks that no request changes the state, whether it succeeds, is rejected or is abandoned.
 pub fn run(bytes: &[u8]) {
     let bytes = &bytes[..bytes.len().min(REQUEST_BYTES_MAX)];
     let mut member = Member::started();
@@ -58,7 +59,8 @@ pub fn run(bytes: &[u8]) {
     assert_eq!(member.state_hash(), before, "looking changes nothing");
 }
 
-/// What a client of the gateway sends, and one of gRPC. What is no JSON is taken for protobuf.
+/// Encodes the input as a gateway request and as a gRPC call. Input that is not valid JSON is sent to gRPC
+/// unchanged, as protobuf.
 fn both<Q: Declared + Default>(method: &str, bytes: &[u8]) -> [Vec<u8>; 2] {
     let message = json::read::<Q>(bytes).map_or_else(|_| bytes.to_vec(), |it| it.protobuf());
     let length = |bytes: &[u8]| u32::try_from(bytes.len()).expect("it was cut").to_be_bytes();

@@ -9,8 +9,8 @@ use quorra_net::proto;
 
 use crate::question::{Answer, Asked, call, request};
 
-/// A body that can be read says the same as protobuf: it comes back when it is encoded and decoded,
-/// and the gateway asks what gRPC asks.
+/// Checks that a JSON body that parses survives a protobuf round trip, and that the gateway and gRPC turn it
+/// into the same request to the replica.
 pub fn run(bytes: &[u8]) {
     let asked = Asked::new();
     let same = |path: &str, method: &str, message: Option<Vec<u8>>| {
@@ -35,7 +35,7 @@ pub fn run(bytes: &[u8]) {
     same("/v3/maintenance/status", "", None);
 }
 
-/// The message's bytes.
+/// Encodes a parsed message as protobuf, and checks the round trip.
 fn read<M: Message + Default + PartialEq + Debug>(read: Result<M, String>) -> Option<Vec<u8>> {
     let message = read.ok()?;
     let bytes = message.encode_to_vec();

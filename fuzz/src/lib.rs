@@ -1,16 +1,15 @@
-//! Hostile bytes for every parser, and for the whole server.
+//! Fuzz targets for every parser, and for the whole server.
 //!
-//! The one idea: a target is a plain function of bytes. libFuzzer calls it with inputs that it
-//! breeds for coverage (`fuzz/run`, behind the feature `libfuzzer`); `cargo test` calls it on
-//! stable with the corpus and with a fixed number of mutations of each file (module `replay`).
+//! A target is a plain function of bytes. libFuzzer calls it with coverage-guided inputs (`fuzz/run`, behind
+//! the feature `libfuzzer`). `cargo test` calls it on stable Rust with the corpus and a fixed number of
+//! mutations of each file (module `replay`).
 //!
-//! The invariant: a target returns for all bytes. It panics only where a rule of ours is broken:
-//! an assertion inside the code under test, or one of the target's own properties. Those are: any
-//! split of the bytes gives the same output, what is decoded and encoded again is the same, and
-//! `check()` holds.
+//! A target must return for every input. A panic means that an assertion in the code under test has failed,
+//! or one of the target's own properties: any split of the input gives the same output, encoding round trips
+//! are lossless, and `check()` passes.
 //!
-//! Deliberately absent: any logic that the server needs. What gets hostile bytes past a checksum
-//! (`reseal`) stands beside the format that it belongs to.
+//! This crate has no logic that the server needs. The `reseal` functions, which correct the checksums of
+//! mutated input, are defined next to their formats.
 
 pub mod answer;
 pub mod backup;
@@ -39,7 +38,7 @@ pub mod server_name;
 pub mod tls;
 pub mod v2;
 
-/// What a target is: total, and the same for the same bytes.
+/// A fuzz target. It is deterministic, and must return for every input.
 pub type Target = fn(&[u8]);
 
 /// The targets by the names of their corpora. The canary is not among them: it must fail.

@@ -1,4 +1,4 @@
-//! Recovery of a log from whatever its segments hold.
+//! Fuzzes WAL recovery with arbitrary segment contents.
 
 use bytes::Bytes;
 use quorra_core::raft::{Index, LogBatch, Position, Term};
@@ -10,8 +10,8 @@ const SEGMENT_BYTES: u64 = 4 << 10;
 /// The sequence of the first segment.
 const FIRST: u64 = 1;
 
-/// Each block is a segment. As it is, and with records whose checksums hold, a log is refused or
-/// read: committed entries in a row behind the checkpoint, and a writer that can go on.
+/// Treats each block as a segment, as it is and again with corrected checksums. Recovery must fail cleanly,
+/// or return consecutive entries after the checkpoint and a usable writer.
 pub fn run(bytes: &[u8]) {
     let segments = pieces::blocks(bytes);
     let sealed = wal::reseal(FIRST, &segments);
@@ -42,7 +42,7 @@ fn check(segments: &[Bytes], checkpoint: Position) {
     go_on(recovered);
 }
 
-/// The writer that recovery gives takes a batch.
+/// Asserts that the recovered WAL accepts a new batch.
 fn go_on(recovered: Recovered) {
     let Recovered { mut wal, commit_index, .. } = recovered;
     let batch = LogBatch { commit_index, ..LogBatch::default() };

@@ -1,4 +1,4 @@
-//! A member alone in memory: a host, its connections, and a disk that answers at once.
+//! An in-memory single-member cluster: a host, its connections, and a disk that completes I/O at once.
 
 use std::collections::BTreeMap;
 
@@ -17,10 +17,10 @@ use quorra_net::host::{
 use crate::disk::Disk;
 
 const URL: &str = "http://127.0.0.1:2380";
-/// No input asks for more turns than these at one time.
+/// The host must become idle within this many event-loop iterations.
 const TURNS_MAX: usize = 100_000;
 
-/// A host, and all that its driver would keep.
+/// A host, and the state that its driver would keep.
 pub(crate) struct Member {
     host: Host,
     pub(crate) now: Now,
@@ -34,7 +34,7 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// A member that leads and serves clients.
+    /// Starts a member, and waits until it is the leader and serves clients.
     pub(crate) fn started() -> Self {
         let now = Now { monotonic: Instant(1 << 40), wall: WallTime(1_700_000_000_000_000_000) };
         let mut disk = Disk::default();
@@ -103,7 +103,7 @@ impl Member {
         self.settle();
     }
 
-    /// Turns until nothing is left to be done at this time.
+    /// Runs the event loop until it is idle, without advancing the clock.
     fn settle(&mut self) {
         for _ in 0..TURNS_MAX {
             self.host.input(self.now, Input::Flush);
@@ -156,7 +156,7 @@ impl Member {
         }
     }
 
-    /// What a restart finds on the disk is a state that the member had.
+    /// Asserts that a restart from the disk recovers the state that the member had at that index.
     pub(crate) fn check_recovery(&self) {
         let recovered = recover(&self.disk, self.now).expect("what was written is read again");
         let Some((index, hash)) = recovered.state_hash() else { return };
@@ -171,18 +171,18 @@ impl Member {
     }
 }
 
-/// A replica alone that has just been founded, and leads nothing yet.
+/// Bootstraps the replica of a single-member cluster. It is not the leader yet.
 pub(crate) fn replica(disk: &mut Disk, now: Now) -> Replica {
     let id = MemberId::of_bootstrap(&[URL.to_owned()], "token");
     found(id, &[id], disk, now)
 }
 
-/// The replica `me` of a cluster that has just been founded.
+/// Bootstraps the replica `me` of a new cluster.
 pub(crate) fn found(me: MemberId, members: &[MemberId], disk: &mut Disk, now: Now) -> Replica {
     let member = |id: &MemberId| membership::Member {
         id: *id,
         name: String::new(),
-        // No two members may share one.
+        // Peer URLs must be unique.
         peer_urls: vec![format!("http://{id}")],
         client_urls: Vec::new(),
         is_learner: false,
@@ -201,7 +201,7 @@ pub(crate) fn found(me: MemberId, members: &[MemberId], disk: &mut Disk, now: No
     }
 }
 
-/// The replica that a restart makes of a disk.
+/// Recovers a replica from a disk, as a restart does.
 pub(crate) fn recover(disk: &Disk, now: Now) -> Result<Replica, RecoveryError> {
     let mut recovery = Recovery::start(replica_options(2), disk.found(), None, now);
     let mut answer = None;
@@ -209,7 +209,7 @@ pub(crate) fn recover(disk: &Disk, now: Now) -> Result<Replica, RecoveryError> {
         match recovery.next(answer.take()) {
             RecoveryStep::Ready(replica) => return Ok(*replica),
             RecoveryStep::Read(place) => answer = disk.read(place).ok(),
-            // Nothing is lost here that was written once.
+            // This disk never loses a write, so recovery's own writes can be skipped.
             RecoveryStep::Write(_) => {}
             RecoveryStep::Failed(error) => return Err(error),
         }

@@ -1,4 +1,4 @@
-//! What members say to each other: frames, handshakes, messages.
+//! Fuzzes the peer protocol: frames, handshakes and messages.
 
 use std::fmt::Write;
 
@@ -19,9 +19,10 @@ const NOW: Instant = Instant(1 << 40);
 /// Accepted by the listener.
 const ACCEPTED: ConnectionId = ConnectionId(2);
 
-/// The bytes as they are, and once more with checksums that hold. A message comes back as it
-/// was when it is encoded again; a connection hears the same however its bytes were split, be
-/// it one that was accepted or one that was opened.
+/// Runs the input as it is, and again with corrected checksums.
+///
+/// Messages must survive an encoding round trip, and both inbound and outbound connections must behave the
+/// same however the input is split.
 pub fn run(bytes: &[u8]) {
     let sealed = peer::reseal(bytes);
     for bytes in [bytes, &sealed] {
@@ -47,7 +48,8 @@ fn messages(bytes: &[u8]) {
     }
 }
 
-/// Everything that a member's links want and say, whether or not it knows its cluster's key.
+/// Feeds the input to a peer connection, and returns a transcript of the resulting orders and output. `keyed`
+/// says whether the member knows the cluster key.
 fn heard(pieces: &[&[u8]], incoming: bool, keyed: bool) -> String {
     let mut links = Links::new(ME, Incarnation(1), 7);
     links.set_members(NOW, &membership());
@@ -73,7 +75,7 @@ fn heard(pieces: &[&[u8]], incoming: bool, keyed: bool) -> String {
     said
 }
 
-/// Tells the orders, and names the first connection that is wanted.
+/// Appends the pending orders to `said`, and returns the first connection that they ask to open.
 fn orders(links: &mut Links, said: &mut String) -> Option<ConnectionId> {
     let mut first = None;
     while let Some(order) = links.next_order() {

@@ -1,10 +1,10 @@
-//! How one input becomes several.
+//! Splits a fuzz input into network reads or length-prefixed blocks.
 
 use bytes::Bytes;
 use quorra_core::codec::Reader;
 use quorra_core::random::Random;
 
-/// A seed that the bytes themselves decide (FNV-1a), so that an input says everything.
+/// Derives a seed from the input (FNV-1a), so that the input alone reproduces a run.
 pub(crate) fn seed(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
@@ -26,7 +26,7 @@ pub(crate) fn split(bytes: &[u8]) -> Vec<&[u8]> {
     pieces
 }
 
-/// The input as a row of blocks, each behind its varint length; what is no block is the last one.
+/// Splits the input into blocks with a varint length prefix. A malformed remainder becomes the last block.
 pub(crate) fn blocks(bytes: &[u8]) -> Vec<Bytes> {
     let mut reader = Reader::new(Bytes::copy_from_slice(bytes));
     let mut blocks = Vec::new();

@@ -1,4 +1,4 @@
-//! What the APIs make of a request.
+//! Runs a request through the API layer, up to the point at which it would reach the replica.
 
 use bytes::Bytes;
 use quorra_core::replica::{self, Asker, Replica};
@@ -13,7 +13,7 @@ use crate::{command, member};
 
 const NOW: Now = Now { monotonic: Instant(1 << 40), wall: WallTime(1_700_000_000_000_000_000) };
 
-/// A member that is asked, and never answers.
+/// An API service whose replica never executes the requests.
 pub(crate) struct Asked {
     service: Service,
     replica: Replica,
@@ -21,12 +21,12 @@ pub(crate) struct Asked {
     statistics: Statistics,
 }
 
-/// What follows from a request.
+/// What the API layer does with a request.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Answer {
-    /// The replica is asked this.
+    /// It passes this request to the replica.
     Question(Box<replica::Request>),
-    /// The answer is there: its status.
+    /// It responds by itself, with this status.
     Status(u16),
 }
 
@@ -41,7 +41,8 @@ impl Asked {
         }
     }
 
-    /// Begins a request. A change that is asked for survives its way through the log.
+    /// Begins a request. If it results in a key write, checks that the command survives an encoding round
+    /// trip.
     pub(crate) fn begin(&self, request: &Request) -> Answer {
         let Self { service, replica, options, statistics } = self;
         let view = View {
@@ -76,7 +77,7 @@ fn check(question: &replica::Request) {
     command::check(&Command { identity, stamp, user: Bytes::new(), body });
 }
 
-/// A request as a connection would give it. No content type is no field.
+/// Builds a parsed HTTP request. An empty `media_type` omits the `Content-Type` header.
 pub(crate) fn request(method: &[u8], target: &[u8], media_type: &[u8], body: Bytes) -> Request {
     let mut headers = Headers::default();
     if !media_type.is_empty() {

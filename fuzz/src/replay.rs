@@ -1,4 +1,4 @@
-//! The corpora, replayed without a fuzzer: each file, and a fixed row of mutations of each.
+//! Replays the corpora without a fuzzer: each file, and a fixed sequence of mutations of it.
 
 use std::fs;
 use std::path::PathBuf;
@@ -9,11 +9,11 @@ use quorra_core::random::Random;
 use crate::Target;
 use crate::pieces;
 
-/// Runs a target over its corpus, and over so many mutations of each file. The mutations are the
-/// same every time.
+/// Runs a target on each file of its corpus, and on `mutations` deterministic mutations of each.
 ///
 /// # Panics
-/// When the target does; stderr has the input. When the corpus is empty or cannot be read.
+/// If the target panics, in which case the input is printed to stderr, or if the corpus is empty or
+/// unreadable.
 pub fn replay(name: &str, target: Target, mutations: u64) {
     let corpus = corpus(name);
     assert!(!corpus.is_empty(), "the corpus of {name} has no files");
@@ -41,7 +41,7 @@ fn corpus(name: &str) -> Vec<(String, Vec<u8>)> {
     files
 }
 
-/// Says which input it was if the target panics.
+/// Runs the target, and prints the input if it panics.
 fn run(name: &str, file: &str, target: Target, bytes: &[u8]) {
     struct Story<'a>(&'a str, &'a str, &'a [u8]);
     impl Drop for Story<'_> {

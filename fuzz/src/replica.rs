@@ -1,4 +1,4 @@
-//! A replica among two peers that may say anything, in any order.
+//! Fuzzes a replica whose two peers send arbitrary messages in any order.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -20,11 +20,11 @@ use crate::pieces;
 
 const ME: MemberId = MemberId(1);
 const PEERS: [MemberId; 2] = [MemberId(2), MemberId(3)];
-/// No input asks for more turns than these at one time.
+/// The replica must become idle within this many event-loop iterations.
 const TURNS_MAX: usize = 10_000;
 
-/// Each block is one thing that happens: its first byte says which, the rest is its content. The
-/// replica's rules hold after each, and a restart from what is durable finds a state that was.
+/// Treats each block as an event, whose kind is its first byte. The replica's invariants must hold
+/// throughout, and a restart from the durable data must recover a state that it really had.
 pub fn run(bytes: &[u8]) {
     let mut world = World::new();
     for block in pieces::blocks(bytes) {
@@ -40,7 +40,7 @@ struct World {
     effects: Effects,
     now: Now,
     disk: Disk,
-    /// What is not durable yet.
+    /// Disk operations that are not durable yet.
     queue: VecDeque<(Lane, Ticket, Vec<DiskOp>)>,
     /// Whether the disk answers at once.
     prompt: bool,
@@ -103,7 +103,7 @@ impl World {
         self.step(Input::Tick);
     }
 
-    /// The block is a frame without its checksum.
+    /// Delivers a peer message. `block` is a frame without its length and checksum.
     fn hear(&mut self, from: MemberId, block: &[u8]) {
         let length = u32::try_from(block.len()).expect("inputs are short");
         let frame = [&length.to_le_bytes()[..], &[0; 4], block].concat();
@@ -123,7 +123,7 @@ impl World {
         self.replica.step(self.now, input, &mut self.effects);
     }
 
-    /// Turns until nothing is left to be done at this time.
+    /// Runs the event loop until it is idle, without advancing the clock.
     fn settle(&mut self) {
         for _ in 0..TURNS_MAX {
             self.step(Input::Flush);
@@ -163,7 +163,7 @@ impl World {
     fn check_recovery(&self) {
         let recovered = match member::recover(&self.disk, self.now) {
             Ok(recovered) => recovered,
-            // A leader may say that the cluster committed what this build does not know.
+            // The fuzzed leader can commit a command that this version cannot decode.
             Err(RecoveryError::UnknownCommand(_)) => return,
             Err(error) => panic!("what was written is read again: {error}"),
         };

@@ -1,5 +1,5 @@
-//! The TLS filter of a server: bytes of a stranger's, and of a client whose wire is disturbed. And
-//! the names in certificates.
+//! Fuzzes the server's TLS filter with raw bytes and with a real client's corrupted traffic. Also fuzzes the
+//! parsing of names in certificates.
 
 use std::sync::{Arc, LazyLock};
 
@@ -10,9 +10,9 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig, Server
 
 use crate::pieces;
 
-/// What the client says when it is let.
+/// The plaintext that the client sends after the handshake.
 const SAID: &[u8] = b"GET /health HTTP/1.1\r\nHost: localhost\r\n\r\n";
-/// No handshake of ours takes more turns.
+/// More round trips than any handshake here needs.
 const TURNS_MAX: usize = 20;
 
 struct Sides {
@@ -44,7 +44,8 @@ static SIDES: LazyLock<Sides> = LazyLock::new(|| {
     Sides { client: Arc::new(client), server: Arc::new(server) }
 });
 
-/// Nothing comes of what no client has encrypted, and of what one has said nothing else.
+/// Checks that raw bytes never yield plaintext, and that corrupted traffic yields either the client's exact
+/// plaintext or none.
 pub fn run(bytes: &[u8]) {
     let certificate = CertificateDer::from(bytes);
     let _names = (identity(&certificate), is_in_force(&certificate, 1 << 31));
@@ -78,7 +79,7 @@ fn strange(bytes: &[u8]) {
     take_output(&mut server);
 }
 
-/// Each three bytes change one of those that the client sends: where, and how.
+/// Corrupts a real client's traffic. Each three input bytes are a 16-bit offset and an XOR mask.
 fn disturbed(bytes: &[u8]) {
     let disturbances: Vec<(usize, u8)> = bytes
         .chunks_exact(3)

@@ -8,8 +8,8 @@ use crate::question::{Asked, request};
 
 /// The input is the method and the target, a line for the content type, and the body.
 ///
-/// Every request is answered or becomes a question, the same each time; a clean path stays as it
-/// is when it is cleaned again, and is made of its names.
+/// Each request must deterministically lead to a response or a request to the replica. Cleaning a path must
+/// be idempotent, and joining its components must reproduce it.
 pub fn run(bytes: &[u8]) {
     let mut lines = bytes.splitn(3, |byte| *byte == b'\n');
     let mut line = || lines.next().unwrap_or_default();
