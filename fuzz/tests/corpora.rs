@@ -3,7 +3,7 @@
 use quorra_fuzz::replay::replay;
 use quorra_fuzz::{DRIVER_TARGETS, TARGETS, backup, canary, certificates, etcd_wal};
 
-/// For each file of a corpus.
+/// The number of mutations of each corpus file.
 const MUTATIONS: u64 = 100;
 
 #[test]
@@ -64,7 +64,7 @@ fn every_corpus_belongs_to_a_target() {
     }
 }
 
-/// If this does not fail, neither would anything else.
+/// Proves that the mutations can find a bug at all.
 #[test]
 #[should_panic(expected = "mid > len")]
 fn the_canary_is_caught() {

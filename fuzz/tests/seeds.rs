@@ -1,5 +1,5 @@
-//! The seeds in our own formats are what our own encoders write: a format that changes takes its
-//! corpus along. `QUORRA_SEEDS=write cargo test -p quorra-fuzz` writes them anew.
+//! Checks that the seeds in Quorra's own formats match what its encoders write, so that the corpus follows
+//! format changes. `QUORRA_SEEDS=write cargo test -p quorra-fuzz` regenerates them.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -175,7 +175,7 @@ fn publish() -> Body {
     Body::Publish { member: MemberId(1), name: "one".to_owned(), client_urls }
 }
 
-/// The state of that cluster behind so many commands.
+/// The cluster's state after the first `commands` commands.
 fn state(commands: usize, cluster: ClusterId) -> State {
     let mut state = State::new(10);
     state.found_cluster(cluster);
@@ -191,7 +191,7 @@ fn state(commands: usize, cluster: ClusterId) -> State {
 
 const AT: Position = Position { term: Term(1), index: Index(9) };
 
-/// The pages of etcd's file, without what is empty at their ends.
+/// The pages of an etcd snapshot of that state, without their trailing zeros.
 fn pages(commands: usize) -> Vec<u8> {
     let state = state(commands, ClusterId(7));
     let mut export =
@@ -205,7 +205,7 @@ fn pages(commands: usize) -> Vec<u8> {
     blocks(pages.map(|page| Bytes::copy_from_slice(&page[..filled(page)])))
 }
 
-/// A checkpoint of it.
+/// A checkpoint of the state after the first `commands` commands.
 fn checkpoint(commands: usize, cluster: ClusterId) -> Vec<u8> {
     let mut state = state(commands, cluster);
     let mut writer = state.begin_checkpoint(AT).expect("nothing is under way");
@@ -274,10 +274,10 @@ fn perform(files: &mut BTreeMap<File, Vec<u8>>, operation: DiskOp) {
     }
 }
 
-/// What members say to each other.
+/// Sample peer messages.
 fn messages() -> BTreeMap<&'static str, Message> {
     let (term, index) = (Term(3), Index(7));
-    // The bytes for which every CRC-32C is documented.
+    // The standard test vector of CRC-32C.
     let (bytes, checksum) = (text("123456789"), 0xe306_9283);
     let snapshot = raft::SnapshotId { term, index };
     let chunk = raft::SnapshotChunk { snapshot, offset: 0, total: 100, checksum, bytes };
@@ -310,7 +310,7 @@ fn messages() -> BTreeMap<&'static str, Message> {
     ])
 }
 
-/// What a member says that opens a connection, and what the other one answers; a few words follow.
+/// The dialer's and the listener's side of a peer handshake, followed by a few messages.
 fn handshake() -> (Vec<u8>, Vec<u8>) {
     let (now, mark) = (Instant(1), |_| Position { term: Term(1), index: Index(1) });
     let (opened, accepted) = (ConnectionId(1), ConnectionId(2));
@@ -379,7 +379,7 @@ fn scripts() -> BTreeMap<&'static str, Vec<Bytes>> {
     ])
 }
 
-/// A leader sends a snapshot, and goes on behind it.
+/// A leader sends a snapshot, and then the next entry.
 fn install(cluster: ClusterId) -> Vec<Bytes> {
     vec![heartbeat(2, 3), snapshot(cluster), append(2, 9, 1), heartbeat(2, 10)]
 }
@@ -394,7 +394,7 @@ fn hear_all(message: Message) -> Bytes {
     [&[1], &frame[peer::FRAME_HEADER_BYTES..]].concat().into()
 }
 
-/// One entry behind `prev_index`, of the leader's own term.
+/// Appends one entry of the leader's term after `prev_index`.
 fn append(term: u64, prev_index: u64, prev_term: u64) -> Bytes {
     let index = Index(prev_index + 1);
     let payload = encoded(Body::V3(v3::Write::Put(put("a", "1"))));

@@ -28,7 +28,7 @@ struct Target {
     skew: i64,
     last_full: Option<Piece>,
     label: Label,
-    /// So many reads fail, and the time that was spent waiting.
+    /// The number of upcoming log reads that fail. `paused` sums the time spent in backoff.
     outages: usize,
     paused: Duration,
 }
@@ -127,14 +127,14 @@ impl Target {
         }
     }
 
-    /// A cluster with this history, which has stored a full backup after so many entries.
+    /// A cluster with this history, which has stored a full backup after `entries` entries.
     fn labelled(history: u8, entries: u64) -> Self {
         let mut target = Self { label: label(history), ..Self::new() };
         target.begin_series(entries);
         target
     }
 
-    /// Leaves a gap of so many entries.
+    /// Begins a new series after a gap of `entries` entries.
     fn begin_series(&mut self, entries: u64) {
         let gap = self.log(entries);
         self.files.remove(&gap);
@@ -149,7 +149,7 @@ impl Target {
         self.files.insert(Note { series: self.series, fact }.to_string(), Bytes::new());
     }
 
-    /// So many seconds after the last entry.
+    /// Stores a heartbeat that is dated `seconds` after the last entry.
     fn heartbeat(&mut self, seconds: u64) {
         let Point { index, term, time: stamp } = self.point;
         let (uptime, time) =

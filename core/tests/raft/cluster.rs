@@ -1,5 +1,5 @@
-//! A cluster of bare [`Raft`]s. Messages lie on the wire until they are delivered, batches lie in
-//! the disk's queue until they are made durable, and time passes when it is told to.
+//! A cluster of bare [`Raft`]s. The test decides when messages are delivered, when batches become durable,
+//! and when time passes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -69,7 +69,7 @@ pub(crate) struct Node {
     pub(crate) context: u64,
 }
 
-/// See the module.
+/// The members, the messages in flight and the clock.
 pub(crate) struct Cluster {
     pub(crate) nodes: BTreeMap<MemberId, Node>,
     pub(crate) now: Instant,
@@ -81,7 +81,7 @@ pub(crate) struct Cluster {
     seed: u64,
 }
 
-/// The numbers that scripts can set; etcd's timeouts.
+/// The default options, with etcd's timeouts. Scripts can override them.
 pub(crate) fn options(id: MemberId) -> Options {
     Options {
         id,
@@ -178,7 +178,7 @@ impl Cluster {
         node.reads.clear();
     }
 
-    /// Hands an input to a member that is up, ends its turn, and does what comes out.
+    /// Passes an input to a running member, flushes it, and performs its output.
     pub(crate) fn give(
         &mut self,
         member: MemberId,
@@ -251,7 +251,7 @@ impl Cluster {
         self.give(member, |raft, _, _| raft.read_index(context));
     }
 
-    /// Delivers what lies on the wire now, as far as it fits the filter.
+    /// Delivers the messages in flight that match the filter.
     pub(crate) fn deliver(&mut self, fits: impl Fn(MemberId, MemberId, &Message) -> bool) -> usize {
         let (now, later): (Vec<_>, Vec<_>) =
             std::mem::take(&mut self.wire).into_iter().partition(|(f, t, m)| fits(*f, *t, m));
@@ -307,10 +307,10 @@ impl Cluster {
         }
     }
 
-    /// A checkpoint of everything applied is durable; the log begins behind `index`.
+    /// Compacts the log up to `index`, as if a checkpoint had become durable.
     pub(crate) fn compact(&mut self, member: MemberId, index: Index) {
         let node = self.nodes.get_mut(&member).expect("the script names members");
-        // Until a snapshot has taken its place on disk, what is there has nothing to do with what was applied.
+        // Until an installed snapshot is durable, the log on disk is unrelated to the applied state.
         if node.queue.iter().any(|(_, batch)| batch.reset.is_some()) {
             return;
         }
@@ -363,7 +363,7 @@ impl Node {
         }
     }
 
-    /// What was received was read back from disk.
+    /// Installs the received snapshots, as if they had been read back from disk.
     fn install(&mut self, now: Instant, out: &mut Output) {
         if !self.applies {
             return;

@@ -1,5 +1,5 @@
-//! Raft from outside: golden scripts and random schedules, on a cluster of bare [`Raft`]s whose
-//! wires, disks and clock the test holds in its hands.
+//! Black-box tests of Raft: golden scripts and random schedules, on a cluster of bare [`Raft`]s whose
+//! network, disks and clock the test controls.
 //!
 //! [`Raft`]: quorra_core::raft::Raft
 

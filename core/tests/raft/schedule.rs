@@ -1,5 +1,5 @@
-//! Random schedules: whatever happens in whatever order, the [`Witness`] stays content, and when
-//! the faults end the cluster agrees.
+//! Random schedules. The safety checks of the [`Witness`] must hold for any order of events, and the cluster
+//! must converge once the faults end.
 //!
 //! [`Witness`]: crate::witness::Witness
 
@@ -13,7 +13,7 @@ use quorra_core::time::Duration;
 use crate::cluster::{Cluster, parse_configuration};
 use crate::describe;
 
-/// What happens in a run, as one number a step: it is easily shrunk.
+/// Performs one step. Each step is derived from a single number, so that a failing run shrinks easily.
 fn perform(cluster: &mut Cluster, choice: u64) {
     let mut random = Random::new(choice);
     let members: Vec<MemberId> = cluster.nodes.keys().copied().collect();
@@ -148,7 +148,7 @@ fn heal(cluster: &mut Cluster) {
     }
 }
 
-/// Where everyone is, and what happened of late.
+/// Describes each member's state, followed by the recent trace.
 fn describe(cluster: &Cluster) -> String {
     let nodes = cluster.nodes.iter().map(|(member, node)| {
         let base = node.disk.base.index;
@@ -160,7 +160,7 @@ fn describe(cluster: &Cluster) -> String {
     nodes.chain(cluster.trace.iter().cloned()).collect::<Vec<_>>().join("\n")
 }
 
-/// The leader proposes something, and sends a checkpoint to whoever lags.
+/// The leader proposes an entry, and sends a checkpoint to each lagging follower.
 fn offer(cluster: &mut Cluster, member: MemberId) {
     let raft = cluster.nodes[&member].raft.as_ref().expect("it is up");
     if raft.role() != RoleName::Leader {
@@ -230,7 +230,7 @@ proptest! {
     }
 }
 
-/// Whatever a hostile peer says, nothing panics.
+/// An arbitrary message from a hostile peer. No such message may cause a panic.
 #[derive(Clone, Copy, Debug)]
 struct Hostile {
     kind: u8,

@@ -321,7 +321,7 @@ fn status(cluster: &mut Cluster) {
     }
 }
 
-/// A message out of thin air: `inject FROM TO KIND name=value ..`.
+/// Parses a fabricated message: `inject FROM TO KIND name=value ..`.
 fn parse_message(arguments: &Arguments<'_>) -> Message {
     let term = Term(arguments.number("term", 0));
     let index = |name: &str| Index(arguments.number(name, 0));

@@ -1,5 +1,5 @@
-//! Raft's safety properties (Raft paper, figure 3), judged from outside after every step, and the
-//! rule that nothing is claimed before it is durable, judged for every message.
+//! Checks Raft's safety properties (Raft paper, figure 3) after every step. Also checks that no message is
+//! sent before the state that it reports is durable.
 
 use std::collections::BTreeMap;
 
@@ -8,11 +8,11 @@ use quorra_core::raft::{EntryKind, Index, Message, Position, Raft, ReadContext, 
 
 use crate::cluster::Disk;
 
-/// What is true of the whole cluster once and for all.
+/// Cluster-wide facts that must never change once they have been observed.
 #[derive(Default)]
 pub(crate) struct Witness {
     leaders: BTreeMap<Term, MemberId>,
-    /// The term and the content of each entry, and the first term in which somebody knew it.
+    /// The term and checksum of each committed entry, and the first term in which a member saw it committed.
     committed: BTreeMap<Index, (Term, u32, Term)>,
     /// An entry's index and term fix its content and the term of the entry before.
     entries: BTreeMap<(Index, Term), (u32, Option<Term>)>,
@@ -22,13 +22,13 @@ pub(crate) struct Witness {
 }
 
 impl Witness {
-    /// A member restarts from its disk. A term that was not durable may be forgotten, for nobody
-    /// heard of it; what was known to be committed is only advice.
+    /// Records a restart. The member may lose a term that was not durable, because no peer has seen it. Its
+    /// commit index may go back too, because the stored one is only a hint.
     pub(crate) fn restarted(&mut self, member: MemberId, disk: &Disk) {
         self.seen.insert(member, (disk.hard_state.term, Index(0)));
     }
 
-    /// Judges a member after it was given something.
+    /// Checks a member after it has processed an input.
     pub(crate) fn judge(&mut self, member: MemberId, raft: &Raft, base: Position) {
         raft.check();
         let (term, commit_index) =
@@ -75,8 +75,8 @@ impl Witness {
         }
     }
 
-    /// A leader has all that was committed before its term. One that was deposed need not know what has
-    /// become so since.
+    /// Leader completeness: a leader has every entry committed before its term. A deposed leader may lack
+    /// entries committed since.
     fn judge_leader(&self, member: MemberId, raft: &Raft, base: Position) {
         let behind = self.committed.range(base.index.next()..);
         for (&index, (term, ..)) in behind.filter(|(_, (.., since))| *since < raft.term()) {
@@ -93,13 +93,13 @@ impl Witness {
         self.reads.insert((member, context), newest);
     }
 
-    /// Judges a read that was confirmed.
+    /// Checks the index of a confirmed read.
     pub(crate) fn judge_read(&self, member: MemberId, context: ReadContext, index: Index) {
         let newest = self.reads.get(&(member, context)).expect("only what was asked is answered");
         assert!(index >= *newest, "{member}: a read at {index} misses what is committed");
     }
 
-    /// Judges a message against what its sender's disk holds at that moment.
+    /// Checks a message against what its sender's disk holds at that moment.
     pub(crate) fn judge_message(
         &mut self,
         from: MemberId,

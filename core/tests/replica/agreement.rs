@@ -1,4 +1,4 @@
-//! What members must agree on beside their logs: the time, and what the log amounts to.
+//! What members must agree on besides their logs: the cluster time and the applied state.
 
 use quorra_core::disk::File;
 use quorra_core::identity::MemberId;
@@ -24,9 +24,8 @@ fn wait_seconds(cluster: &mut Cluster, seconds: u64) {
     cluster.wait(|cluster| cluster.now.monotonic.0 >= end);
 }
 
-/// Stamps followed the leader's wall clock. A leap ahead ended every lock at once, and after it no
-/// node ended until real time had caught up. Now time goes on at its own speed, also from one leader
-/// to the next.
+/// Cluster time advances at a steady rate, even across leader changes. If it followed the wall clock, a jump
+/// ahead would expire every lock at once, and then none until real time caught up.
 #[test]
 fn a_lock_ends_in_time_whatever_wall_clocks_say() {
     let mut cluster = Cluster::started(3);
@@ -48,7 +47,7 @@ fn a_lock_ends_in_time_whatever_wall_clocks_say() {
     assert!(!is_there(&cluster.call(second, get("/other"))));
 }
 
-/// A cluster of so many members in which the last value of a key is this one. It does not run.
+/// A stopped cluster of `size` members in which the key `k` has this value.
 fn cluster_with(size: u64, value: &[u8]) -> Cluster {
     let mut cluster = Cluster::started(size);
     for n in 0..150 {
@@ -59,8 +58,7 @@ fn cluster_with(size: u64, value: &[u8]) -> Cluster {
     cluster
 }
 
-/// The same with the right value, but one member's disk holds another one in its place, which its
-/// checksums do not tell.
+/// A stopped cluster in which the victim's disk has a different value for `k`, with valid checksums.
 fn cluster_with_wrong(size: u64, victim: MemberId) -> Cluster {
     let (mut cluster, mut other) = (cluster_with(size, b"right"), cluster_with(size, b"wrong"));
     let spoilt = other.nodes.remove(&victim).expect("it is a member").files;
@@ -76,8 +74,7 @@ fn wait_for_proof(cluster: &mut Cluster, victim: MemberId) {
     cluster.wait(|cluster| cluster.notices.iter().any(tells));
 }
 
-/// A member finds out by itself that the others hold another state, whether it leads or follows, and
-/// takes over theirs.
+/// A leader or follower whose state has diverged detects that by itself, and adopts the state of the others.
 #[test]
 fn a_member_whose_state_went_wrong_heals() {
     for victim in [1, 2, 3].map(MemberId) {
@@ -129,9 +126,8 @@ fn an_outvoted_state_is_set_aside_before_it_is_replaced() {
     assert_eq!(salvaged.state.v3().hash(), replaced.state().v3().hash());
 }
 
-/// After ten seconds a member believed in its wrong state again, unless another one was on its way by
-/// then. A large one was not: so it gave wrong answers, went on from them, and what came at last was
-/// too old for it. Now it waits, however long that takes, and operators are told once.
+/// A diverged member must not serve its state until the replacement is installed, however long the snapshot
+/// takes. Operators are notified once.
 #[test]
 fn a_wrong_state_is_not_shown_until_another_is_in_its_place() {
     for victim in [1, 2, 3].map(MemberId) {
@@ -158,8 +154,8 @@ fn a_wrong_state_is_not_shown_until_another_is_in_its_place() {
     }
 }
 
-/// The log of a member whose state is wrong is right, and may be the only one that holds what was
-/// acknowledged. Then it leads, but only until another member has that as well.
+/// A diverged member's log is still correct, and may be the only one with an acknowledged write. It then
+/// becomes the leader, but only until another member has caught up.
 #[test]
 fn a_member_with_a_wrong_state_leads_only_to_hand_over() {
     let [victim, lost, behind] = [1, 2, 3].map(MemberId);
@@ -180,7 +176,7 @@ fn a_member_with_a_wrong_state_leads_only_to_hand_over() {
     assert_eq!(found, Some(b"right".to_vec()));
 }
 
-/// Of two members nobody can say who is right. That was said once a second for good.
+/// Two members cannot decide which of them is right. Each reports that once, not at every comparison.
 #[test]
 fn two_members_that_disagree_say_so_once() {
     let mut cluster = cluster_with_wrong(2, MemberId(2));

@@ -22,16 +22,16 @@ pub(crate) struct Node {
     pub(crate) replica: Option<Replica>,
     pub(crate) files: BTreeMap<File, Vec<u8>>,
     pub(crate) stopped: Option<StopReason>,
-    /// What is written of checkpoints is not what was asked for.
+    /// The disk corrupts writes to checkpoints.
     pub(crate) spoils: bool,
-    /// There is no room on the disk but for what the replica keeps for itself.
+    /// The disk is full, except for the space that the replica has reserved.
     pub(crate) is_full: bool,
     /// While a state is set aside, no snapshot fits.
     pub(crate) is_tight: bool,
     /// How long its disk takes, and the writes in progress with the time of their completion.
     pub(crate) disk_latency: Duration,
     syncing: VecDeque<(Instant, Lane, Ticket)>,
-    /// The disk does not read this file at a start.
+    /// Reading this file fails at startup.
     pub(crate) unreadable: Option<File>,
     /// A start ends with `RecoveryError::Empty` before it creates a file.
     pub(crate) fails_creation: bool,
@@ -45,14 +45,14 @@ pub(crate) struct Node {
 /// Chooses messages by sender, receiver and content.
 type Filter = Box<dyn Fn(MemberId, MemberId, &Message) -> bool>;
 
-/// All members, and what is under way between them.
+/// All members, and the messages in flight between them.
 pub(crate) struct Cluster {
     pub(crate) nodes: BTreeMap<MemberId, Node>,
     pub(crate) now: Now,
     pub(crate) replies: BTreeMap<RequestId, Vec<Reply>>,
     /// Whether a member's invariants are checked after each of its steps.
     pub(crate) is_checked: bool,
-    /// See the replica's options; counts for the members started from now on.
+    /// The replica option of the same name, for members started from now on.
     pub(crate) checkpoint_log_bytes: u64,
     /// `--force-new-cluster`, for the members started from now on.
     pub(crate) alone: bool,
@@ -66,7 +66,7 @@ pub(crate) struct Cluster {
     pub(crate) fails_loading: bool,
     /// For the members that start from now on.
     pub(crate) lease_checkpoint_interval: Option<Duration>,
-    /// What operators were told.
+    /// The notices that members have emitted for operators.
     pub(crate) notices: Vec<raft::Notice>,
     /// These messages arrive only after [`Self::release`].
     pub(crate) holds: Filter,
@@ -176,7 +176,7 @@ impl Cluster {
         self.try_start(id).unwrap_or_else(|error| panic!("{id} does not recover: {error}"));
     }
 
-    /// The same, if it can be started.
+    /// Like `start`, but returns a recovery error instead of panicking.
     pub(crate) fn try_start(&mut self, id: MemberId) -> Result<(), RecoveryError> {
         let ids: Vec<MemberId> = self.members.iter().map(|member| member.id).collect();
         let bootstrap =
@@ -193,7 +193,7 @@ impl Cluster {
         self.nodes.get_mut(&id).expect("a member of this cluster")
     }
 
-    /// The member that this start makes of a disk. `bootstrap` is what its flags say.
+    /// Recovers a replica from the member's disk. `bootstrap` stands for its flags.
     pub(crate) fn recover(
         &mut self,
         id: MemberId,
@@ -262,7 +262,7 @@ impl Cluster {
         }
     }
 
-    /// Ends a member without a word. Its disk keeps everything.
+    /// Stops a member abruptly. Its disk keeps everything.
     pub(crate) fn kill(&mut self, id: MemberId) {
         self.nodes.get_mut(&id).expect("it is there").syncing.clear();
         self.nodes.get_mut(&id).expect("it is there").replica = None;
@@ -273,14 +273,14 @@ impl Cluster {
         }
     }
 
-    /// Asks a member; its replies gather in `replies`.
+    /// Sends a request to a member. Its responses are collected in `replies`.
     pub(crate) fn ask(&mut self, id: MemberId, request: Request) -> RequestId {
         let request_id = self.queue(id, request);
         self.input(id, Input::Flush);
         request_id
     }
 
-    /// The same within a turn that goes on.
+    /// Like `ask`, but does not end the event-loop iteration.
     pub(crate) fn queue(&mut self, id: MemberId, request: Request) -> RequestId {
         self.next_request += 1;
         let request_id = RequestId(self.next_request);
@@ -333,7 +333,7 @@ impl Cluster {
         self.tell_removed();
     }
 
-    /// Members refuse the connections of whom they know to be removed, and say so.
+    /// Simulates members rejecting the connections of a removed member, which tells it that it was removed.
     fn tell_removed(&mut self) {
         let mut told = Vec::new();
         for (by, node) in &self.nodes {
@@ -357,7 +357,7 @@ impl Cluster {
         }
     }
 
-    /// Gives a member an input and carries out what it wants. Who is not there hears nothing.
+    /// Passes an input to a member and performs its effects. Input for a stopped member is dropped.
     pub(crate) fn input(&mut self, id: MemberId, input: Input) {
         let mut inputs = VecDeque::from([input]);
         while let Some(input) = inputs.pop_front() {

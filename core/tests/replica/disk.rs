@@ -1,4 +1,4 @@
-//! Disks that lie, have lost something, or are full.
+//! Disks that corrupt data, lose data, or are full.
 
 use quorra_core::disk::File;
 use quorra_core::identity::MemberId;
@@ -13,7 +13,7 @@ use crate::{get, put, put_revision, range, set, value_of};
 
 const ONE: MemberId = MemberId(1);
 
-/// Lets the member that leads write so many keys of a kilobyte, from that number on.
+/// Writes `count` keys of 1 kB through the leader, numbered from `from`.
 fn write(cluster: &mut Cluster, from: u64, count: u64) {
     for number in from..from + count {
         let reply = cluster.call(ONE, put(&format!("k{number}"), &[7; 1000]));
@@ -30,7 +30,7 @@ fn files(cluster: &Cluster) -> Vec<File> {
     cluster.nodes[&ONE].files.keys().copied().collect()
 }
 
-/// The log went as soon as a checkpoint was written; when that could not be loaded, all was lost.
+/// The WAL must be kept until its checkpoint is verified, or a corrupt checkpoint would lose all data.
 #[test]
 fn a_checkpoint_that_does_not_read_back_takes_no_place() {
     let mut cluster = Cluster::started(1);
@@ -53,7 +53,7 @@ fn a_checkpoint_that_does_not_read_back_takes_no_place() {
     assert_eq!(value_of(&cluster.call(ONE, range("k0", false))), Some(vec![7; 1000]));
 }
 
-/// The only member began anew when its log was deleted, and served half of it when that was cut.
+/// A single member must neither bootstrap again when its WAL is deleted, nor serve a truncated one.
 #[test]
 fn a_log_that_has_lost_its_end_is_not_served() {
     let cuts: [fn(&mut Vec<u8>) -> bool; 2] = [
@@ -105,8 +105,7 @@ fn a_truncated_log_is_still_refused_after_a_forced_start_has_failed() {
     assert_eq!(cluster.try_start(ONE).expect_err("they are still lost").to_string(), refusal);
 }
 
-/// Nothing could free a full disk: removals were refused, and the log that they would have made
-/// superfluous stayed.
+/// A full disk must accept deletions and then release the obsolete WAL, or space could never be freed.
 #[test]
 fn a_full_disk_takes_removals_and_gives_back_what_they_free() {
     let mut cluster = Cluster::started(1);
@@ -142,7 +141,7 @@ fn a_full_disk_takes_removals_and_gives_back_what_they_free() {
     assert!(!refused(&mut cluster));
 }
 
-/// With the log gone for good, the last member of a cluster goes on with what its checkpoint holds.
+/// If its WAL is lost, the last member can be forced to start from its checkpoint.
 #[test]
 fn a_lost_log_can_be_begun_anew_behind_a_checkpoint() {
     let mut cluster = Cluster::started(1);
@@ -165,8 +164,7 @@ fn a_lost_log_can_be_begun_anew_behind_a_checkpoint() {
     }
 }
 
-/// The note of how far the log had come could not be read, and not even a forced start did without
-/// it. Now that goes on with what is left, and with a note that can be read.
+/// With an unreadable mark file, `--force-new-cluster` starts from the remaining data and writes a new mark.
 #[test]
 fn a_note_that_cannot_be_read_stops_no_forced_start() {
     let mut cluster = Cluster::started(1);
@@ -195,8 +193,8 @@ fn a_note_that_cannot_be_read_stops_no_forced_start() {
     assert!(refused.contains("is missing"), "the new note says so: {refused}");
 }
 
-/// A leader without room refused its own clients what takes space, but took it from its followers,
-/// until there was no room for removals either.
+/// A leader with a full disk must also reject forwarded writes, or they use up the space reserved for
+/// deletions.
 #[test]
 fn a_leader_without_room_takes_no_more_from_its_followers() {
     let mut cluster = Cluster::started(3);
@@ -219,7 +217,7 @@ fn a_leader_without_room_takes_no_more_from_its_followers() {
     assert!(matches!(removed, Ok(Response::V2(Ok(_)))), "{removed:?}");
 }
 
-/// With its note emptied, a member went on from a log that was cut, and said nothing.
+/// An empty mark file must stop the start, because it could hide a truncated WAL.
 #[test]
 fn a_note_that_says_nothing_is_one_that_cannot_be_read() {
     let mut cluster = Cluster::started(1);

@@ -44,7 +44,7 @@ fn a_late_initial_member_serves_only_after_it_has_caught_up() {
     cluster.start(one);
     assert_eq!(value_of(&cluster.call(late, range("a", true))), Some(b"1".to_vec()));
 
-    // Once is enough: it needs no quorum after a restart.
+    // A member only has to catch up once, so it needs no quorum after a restart.
     cluster.call(one, Request::Write(Body::V2Sync));
     cluster.kill(one);
     cluster.kill(late);

@@ -1,4 +1,4 @@
-//! Leases end in time and never early, whoever leads and whatever happened to him.
+//! Leases expire on time and never early, regardless of leader changes and failures.
 
 use bytes::Bytes;
 use quorra_core::identity::MemberId;
@@ -25,7 +25,7 @@ fn grant(cluster: &mut Cluster, through: MemberId, lease: Option<LeaseId>, ttl: 
     time_of(&reply).expect("it was granted")
 }
 
-/// What a member tells of the lease; `renews` keeps it alive.
+/// Requests the lease's remaining TTL from a member. With `renews`, the request is a keep-alive.
 fn ask(cluster: &mut Cluster, through: MemberId, renews: bool) -> Option<LeaseTime> {
     time_of(&cluster.call(through, Request::LeaseTime { lease: LEASE, renews }))
 }
@@ -74,8 +74,8 @@ fn every_member_grants_keeps_alive_and_tells_the_end() {
     assert!(matches!(again.outcome, Ok(Response::V3(Err(v3::Error::LeaseNotFound)))), "{again:?}");
 }
 
-/// Only a leader knows how much time a lease had left. The next one gives it all of it again, so that
-/// who keeps it alive has as long as ever to find the new leader.
+/// Only the leader knows a lease's remaining TTL. A new leader restarts the full TTL, so that the client has
+/// time to find it.
 #[test]
 fn a_lease_has_its_whole_time_after_a_change_of_leaders_and_after_a_restart() {
     for size in [1, 3] {
@@ -122,7 +122,7 @@ fn with_checkpoint(size: u64) -> (Cluster, MemberId) {
     (cluster, first)
 }
 
-/// Kills the leader and starts it again. Who leads then.
+/// Kills and restarts the leader, and returns the next leader.
 fn depose(cluster: &mut Cluster, first: MemberId) -> MemberId {
     cluster.kill(first);
     cluster.start(first);
@@ -142,8 +142,8 @@ fn the_next_leader_goes_on_from_a_checkpoint() {
     }
 }
 
-/// The leader dies at the moment when the keep-alive is acknowledged. The single member makes no
-/// checkpoints by then, but has one to take back.
+/// The leader crashes right after it acknowledges the keep-alive. The single member has lease checkpoints
+/// disabled by then, but must still clear the existing one.
 #[test]
 fn a_keep_alive_takes_the_checkpoint_back_before_it_is_acknowledged() {
     for (size, through) in [(1, 1), (3, 1), (3, 2)] {
@@ -159,8 +159,7 @@ fn a_keep_alive_takes_the_checkpoint_back_before_it_is_acknowledged() {
     }
 }
 
-/// A leader that was stopped and goes on takes itself for the leader still, and finds all leases at
-/// their end.
+/// A leader that resumes after a long pause still believes that it leads, and sees all leases as expired.
 #[test]
 fn a_leader_that_stood_still_revokes_nothing() {
     for size in [1, 3] {
@@ -183,7 +182,8 @@ fn a_leader_that_stood_still_revokes_nothing() {
     }
 }
 
-/// Were it told to be alive when its revocation is in the log, its owner would go on without it.
+/// If a keep-alive succeeded while the revocation is in the log, the client would rely on a lease it has
+/// lost.
 #[test]
 fn a_lease_whose_time_is_up_is_not_kept_alive() {
     let mut cluster = Cluster::started(1);
@@ -219,7 +219,8 @@ fn the_names_that_members_choose_differ() {
     assert_eq!(listed, names);
 }
 
-/// A leader that lost its quorum while it confirmed a renewal said "timed out", a follower "no leader".
+/// Without a quorum, a keep-alive fails with "no leader" rather than a timeout, on a former leader as on a
+/// follower.
 #[test]
 fn whoever_is_left_alone_tells_a_renewal_that_there_is_no_leader() {
     for has_led in [false, true] {

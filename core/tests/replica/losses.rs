@@ -1,5 +1,4 @@
-//! Members that lose their whole directory behind writes that they acknowledged, and what the
-//! others make of them.
+//! Members that lose their data directory after acknowledging writes, and how the others treat them.
 
 use quorra_core::identity::{Incarnation, MemberId};
 use quorra_core::replica::{Input, Message, Request, Response, StopReason};
@@ -15,9 +14,10 @@ fn publish(cluster: &mut Cluster, id: MemberId) {
     assert!(matches!(reply.outcome, Ok(Response::Done)), "{reply:?}");
 }
 
-/// Of three members two acknowledge a write while the third is away. Then one of the two loses its
-/// directory, and is started with the one that was away: between them nobody knows of the write.
-/// Returns them as (intact, loser, behind).
+/// Two of three members acknowledge a write while the third is down. One of the two then loses its directory
+/// and starts with the third, so no running member has the write.
+///
+/// Returns the members as (intact, loser, behind).
 fn lose_behind_a_write(cluster: &mut Cluster) -> [MemberId; 3] {
     let intact = cluster.leader().expect("it was started");
     let others: Vec<MemberId> = cluster.nodes.keys().copied().filter(|id| *id != intact).collect();
@@ -34,8 +34,9 @@ fn lose_behind_a_write(cluster: &mut Cluster) -> [MemberId; 3] {
     [intact, loser, behind]
 }
 
-/// Both elected a leader, and what the third had acknowledged was overwritten. Now the one that was
-/// away tells the other that it is not new, as its log shows; and that one neither votes nor
+/// If the two elected a leader, the acknowledged write would be lost.
+///
+/// The lagging member's log shows that the wiped one is not new. Told so, the wiped member neither votes nor
 /// campaigns until it has caught up.
 #[test]
 fn who_lost_its_directory_does_not_help_to_outvote_what_it_acknowledged() {
@@ -45,7 +46,7 @@ fn who_lost_its_directory_does_not_help_to_outvote_what_it_acknowledged() {
     for _ in 0..2 {
         pass(&mut cluster, Duration::from_secs(10));
         assert_eq!(cluster.leader(), None, "one of them cannot tell what was committed");
-        // It is not forgotten by a restart.
+        // The member remembers its data loss across a restart.
         cluster.kill(loser);
         cluster.start(loser);
     }
@@ -60,9 +61,10 @@ fn who_lost_its_directory_does_not_help_to_outvote_what_it_acknowledged() {
     }
 }
 
-/// A directory was put back from an older copy, as backups and snapshots of whole machines do. Its
-/// member voted for one that lacked what it had acknowledged, because only the leader of that time
-/// knew better, and was gone. Members tell each other how much their disks hold.
+/// A member whose directory is reverted to an older copy, as by a VM snapshot, must not vote for a candidate
+/// that lacks what it had acknowledged.
+///
+/// The leader of that time may be gone, so all members tell each other how much their disks hold.
 #[test]
 fn who_is_put_back_in_time_does_not_help_to_outvote_what_it_acknowledged() {
     let mut cluster = Cluster::started(3);
@@ -89,9 +91,8 @@ fn who_is_put_back_in_time_does_not_help_to_outvote_what_it_acknowledged() {
     }
 }
 
-/// The others had committed that a member published itself, but its own disk was slow, and the next
-/// candidate told it so before it had the entry. It took itself for one that had lost everything,
-/// and three of five elected nobody. A publication of its present life proves no loss.
+/// A member with a slow disk can learn of its own `Publish` entry before it has stored it. One from its
+/// current incarnation proves no data loss, so it must keep voting, or the election could stall.
 #[test]
 fn who_hears_of_its_own_publication_before_it_has_the_entry_votes_on() {
     let mut cluster = Cluster::started(3);
@@ -103,9 +104,10 @@ fn who_hears_of_its_own_publication_before_it_has_the_entry_votes_on() {
     cluster.wait(|cluster| cluster.leader().is_some());
 }
 
-/// If the one that was away cannot know either, they go on without the write, which is more than a
-/// cluster of three can bear. The third dropped all that the leader sent and answered differently
-/// for good; now it says what has happened, and ends.
+/// If the lagging member cannot detect the loss either, the two continue without the write, which exceeds
+/// what three members tolerate.
+///
+/// The intact member must then report that and exit, rather than serve different data forever.
 #[test]
 fn who_is_outvoted_by_losses_ends_instead_of_disagreeing() {
     let mut cluster = Cluster::started(3);

@@ -1,5 +1,5 @@
-//! Whole replicas, driven by messages, with a disk that answers at once. Faults are the
-//! simulator's business; here each test tells one story.
+//! Scenario tests of whole replicas, driven by messages, with a disk that completes I/O at once. Random
+//! faults are left to the simulator.
 
 mod agreement;
 mod cluster;
@@ -247,8 +247,8 @@ fn a_member_that_is_asked_to_go_hands_over_first() {
     assert!(cluster.now.monotonic.0 - since.0 < 100_000_000, "nobody waited for a timeout");
 }
 
-/// A follower that had just gone held as much as the others and was heard of late: it was chosen, and
-/// nobody could write for a second and an election.
+/// A follower that has just disconnected still looks up to date. Transferring leadership to it would block
+/// writes until a timeout and an election.
 #[test]
 fn leadership_is_not_handed_to_who_has_just_gone() {
     for gone in 0..4 {
@@ -266,7 +266,7 @@ fn leadership_is_not_handed_to_who_has_just_gone() {
     }
 }
 
-/// When all were asked to go at once, the last one waited a second for somebody to follow it.
+/// When all members shut down together, the last one must not wait for a leadership transfer.
 #[test]
 fn who_has_nobody_to_hand_over_to_goes_at_once() {
     let mut cluster = Cluster::started(2);
@@ -279,7 +279,7 @@ fn who_has_nobody_to_hand_over_to_goes_at_once() {
     assert!(cluster.now.monotonic.0 - since.0 < 100_000_000);
 }
 
-/// They were once told that the leader had changed, whenever one was restarted.
+/// Writes through a follower must not fail with "leader changed" when the leader shuts down gracefully.
 #[test]
 fn a_followers_clients_do_not_notice_a_handover() {
     let mut cluster = Cluster::started(3);
@@ -293,8 +293,7 @@ fn a_followers_clients_do_not_notice_a_handover() {
     assert_eq!(revisions.collect::<Vec<_>>(), (2..12).collect::<Vec<_>>());
 }
 
-/// A checkpoint of another cluster, copied into a data directory, once broke an assertion at the
-/// start; and one that a peer sent was installed, and did so at the next start.
+/// Another cluster's checkpoint in the data directory must cause a clear error, not a failed assertion.
 #[test]
 #[should_panic(expected = "snap/0000000000000001.snap belongs to a different cluster")]
 fn a_checkpoint_of_another_cluster_is_refused() {
@@ -310,7 +309,7 @@ fn a_checkpoint_of_another_cluster_is_refused() {
     cluster.start(MemberId(1));
 }
 
-/// The log behind a damaged checkpoint was named as what is corrupt, not the checkpoint.
+/// The error must blame the damaged checkpoint, not the WAL that follows it.
 #[test]
 #[should_panic(
     expected = ".snap is corrupt at offset 0: the checksum of a snapshot chunk does not match. \
@@ -334,9 +333,10 @@ fn a_damaged_checkpoint_that_the_log_needs_is_named() {
     cluster.start(member);
 }
 
-/// An idle log is closed by an empty batch, which also tells what is committed. It once named the
-/// commit index of that very moment: an entry that a new leader had just replaced in memory, and
-/// committed, was still the old one on disk, and a crash then made that one the committed one.
+/// The empty batch that closes an idle WAL also records a commit index.
+///
+/// That index must not cover an entry that a new leader has replaced only in memory so far, or after a crash
+/// the old entry on disk would count as committed.
 #[test]
 fn an_empty_batch_commits_nothing_that_is_about_to_be_replaced() {
     let (one, old_leader, new_leader) = (MemberId(1), MemberId(2), MemberId(3));
@@ -372,8 +372,10 @@ fn an_empty_batch_commits_nothing_that_is_about_to_be_replaced() {
     assert_eq!(status.map(|status| status.applied_index), Some(Index(3)));
 }
 
-/// What a late acknowledgement names may have been replaced since: the member that sent it was
-/// then told, at its next handshake, of an entry that it never had, and no longer voted.
+/// A late acknowledgement may name an index whose entry was replaced since.
+///
+/// If the leader recorded it, the next handshake would tell the sender that it has lost an entry it never
+/// had, and it would stop voting.
 #[test]
 fn an_acknowledgement_of_an_older_term_is_not_held_against_its_member() {
     let mut cluster = Cluster::started(3);

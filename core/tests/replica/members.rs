@@ -76,7 +76,7 @@ fn strict_checks_keep_a_connected_quorum() {
     assert_eq!(through_a_follower, refused(MembershipError::NotLearner), "the leader decides");
 }
 
-/// A leader with other flags once refused what the member that was asked had allowed.
+/// `--strict-reconfig-check` is taken from the member that receives the request, not from the leader.
 #[test]
 fn the_member_that_is_asked_decides_how_strict_to_be() {
     let mut cluster = Cluster::started(3);
@@ -92,7 +92,7 @@ fn the_member_that_is_asked_decides_how_strict_to_be() {
     assert_eq!(change(&mut cluster, others[0], newcomer(true)), Ok(4));
 }
 
-/// Each was judged when it was asked for; the second one waited for the first, and then cost the quorum.
+/// Each removal is safe when it is requested, but the second would lose quorum once the first is applied.
 #[test]
 fn removals_that_are_safe_alone_are_not_so_together() {
     let mut cluster = Cluster::started(4);
@@ -153,7 +153,7 @@ fn the_member_that_is_asked_decides_how_many_learners_there_may_be() {
         change(&mut cluster, generous, learner(9)),
         refused(MembershipError::TooManyLearners)
     );
-    // What was refused stays so when the log is replayed under another flag.
+    // A rejected change stays rejected when the log is replayed with another limit.
     restart(&mut cluster, 5);
     for node in cluster.nodes.values() {
         let learners = node.replica.as_ref().expect("it runs").state().configuration().learners;
@@ -171,11 +171,11 @@ fn only_a_learner_that_keeps_up_is_promoted_unasked() {
         let Change::Add(learner) = newcomer(true) else { unreachable!("it is added") };
         let started = Change::Add(Member { name: "m9".into(), ..learner });
         assert_eq!(change(&mut cluster, leader, started), Ok(4));
-        // So many that one entry less would do for an operator's promotion.
+        // Enough entries that a learner which lags by one would qualify for a manual promotion.
         (0..20).for_each(|_| drop(cluster.call(leader, put("k", b"v"))));
-        // A leader needs no rights for it.
+        // Automatic promotion must work with authentication enabled.
         enable_users(&mut cluster, leader);
-        // Whether it votes after so many seconds at such a lag; none is silence.
+        // Whether the learner is a voter after `seconds` at this lag. With None, it does not respond at all.
         let mut votes_after = |seconds: u32, lag: Option<u64>| {
             for _ in 0..seconds * 2 {
                 let raft = cluster.nodes[&leader].replica.as_ref().expect("it runs").raft();
@@ -197,8 +197,8 @@ fn only_a_learner_that_keeps_up_is_promoted_unasked() {
     }
 }
 
-/// A follower may apply a change before its leader does. Whoever asked it for the next one at once was
-/// told that the cluster is not healthy.
+/// A follower may apply a change before the leader does. A second change right after it must not be rejected
+/// as if the cluster were unhealthy.
 #[test]
 fn a_followers_clients_change_members_one_after_the_other() {
     let mut cluster = Cluster::started(3);
@@ -237,8 +237,8 @@ fn the_last_of_a_lost_cluster_keeps_its_whole_log() {
     }
 }
 
-/// With users switched on the removals of the lost members were refused, for nobody had asked for them:
-/// the last one waited for their votes for good.
+/// A forced start removes the other members without a user's credentials. Authentication must not reject
+/// that, or the member would wait for their votes forever.
 #[test]
 fn a_forced_start_asks_no_user() {
     let mut cluster = Cluster::started(3);
@@ -250,9 +250,10 @@ fn a_forced_start_asks_no_user() {
     cluster.wait(|cluster| cluster.leader() == Some(last));
 }
 
-/// A leader that was removed left as soon as it knew. Who remained of two might hold the change
-/// without knowing that it was committed, and wait for the other's vote for good. Now whoever was
-/// removed stays until the others say so, also after a restart, and is no trouble if nobody does.
+/// A removed member keeps running, even after a restart, until a peer confirms its removal.
+///
+/// Otherwise the survivor of two might never learn that the change is committed, and wait for its vote
+/// forever.
 #[test]
 fn a_removed_member_goes_when_it_is_told_so() {
     let mut cluster = Cluster::started(2);
@@ -273,9 +274,8 @@ fn a_removed_member_goes_when_it_is_told_so() {
     cluster.wait(is_told);
 }
 
-/// One member of three was started with `--force-new-cluster`, and told the others that they were
-/// removed. After a while they took its word, and a healthy cluster was gone. Now who hears a leader
-/// knows better.
+/// A member started with `--force-new-cluster` tells the others that they were removed. Members that have a
+/// leader must ignore that, or a healthy cluster would shut down.
 #[test]
 fn who_begins_a_cluster_of_its_own_ends_no_other() {
     let mut cluster = Cluster::started(3);
@@ -293,8 +293,8 @@ fn who_begins_a_cluster_of_its_own_ends_no_other() {
     put_revision(&cluster.call(leader, put("a", b"1")));
 }
 
-/// The last of three had begun anew alone. Then the others came back, elected one of them, and took writes as
-/// well: there were two clusters of one name.
+/// Members that return after the last one was forced into a new cluster must exit. Otherwise two clusters
+/// with the same ID would accept writes.
 #[test]
 fn a_lost_cluster_that_comes_back_too_late_ends() {
     let mut cluster = Cluster::started(3);
@@ -316,7 +316,7 @@ fn a_lost_cluster_that_comes_back_too_late_ends() {
     assert!(others.iter().all(|id| cluster.nodes[id].stopped == Some(StopReason::Removed)));
 }
 
-/// The commit index on disk lags, and a forced start dropped the acknowledged writes after it.
+/// The commit index on disk lags, so a forced start must keep the entries after it.
 #[test]
 fn a_forced_start_keeps_the_last_acknowledged_write() {
     let mut cluster = Cluster::started(3);
@@ -329,8 +329,8 @@ fn a_forced_start_keeps_the_last_acknowledged_write() {
     assert_eq!(put_revision(&cluster.call(last, put("b", b"2"))), revision + 1);
 }
 
-/// The entries that removed the others had no time in them, and with it the cluster's was lost: its
-/// wall clock counted, and if that was behind, no lock ended before it had caught up.
+/// The entries of a forced start must carry the cluster time. Otherwise the wall clock takes over, and if
+/// that is behind, no lock expires until it has caught up.
 #[test]
 fn a_lock_ends_in_time_after_a_forced_start() {
     let mut cluster = Cluster::started(3);

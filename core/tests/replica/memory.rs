@@ -1,4 +1,4 @@
-//! Small requests that stand for much memory.
+//! Small requests that can use a lot of memory.
 
 use quorra_core::limits;
 use quorra_core::store::v3::{Op, Txn};
@@ -9,7 +9,7 @@ use super::*;
 const ONE: MemberId = MemberId(1);
 const MEBIBYTE: usize = 1 << 20;
 
-/// A thousand events of one key with a name of a megabyte took a gigabyte that no deletion gave back.
+/// A thousand events with a 1 MiB key would retain a gigabyte that no deletion frees.
 #[test]
 fn past_events_count_with_their_keys_and_go_when_memory_is_short() {
     let mut cluster = Cluster::started(1);
@@ -38,7 +38,8 @@ fn kept(key: &str) -> Put {
     Put { key: key.to_owned().into(), value: None, lease: Some(None), previous: false }
 }
 
-/// Fifty transactions of 2.5 KB copied two gigabytes in one step, past the quota and the limit of memory.
+/// A put with `ignore_value` is small, but copies the existing value. Unless pending copies are counted, a
+/// few such requests could exceed the quota and the memory limit in one step.
 #[test]
 fn values_that_are_kept_count_while_their_puts_wait() {
     let fitting = limits::COPIED_BYTES_MAX / MEBIBYTE;

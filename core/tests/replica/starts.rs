@@ -1,4 +1,4 @@
-//! First starts that end between any two of their steps, and later starts with other flags.
+//! First starts that are interrupted after any step, followed by starts with other flags.
 
 use std::collections::VecDeque;
 
@@ -14,7 +14,7 @@ use crate::{put, range, value_of};
 
 const ME: MemberId = MemberId(1);
 
-/// What flags say: of a founder with these members, or of one that joins.
+/// The bootstrap flags of an initial member, or of a joining member if `founders` is empty.
 fn flags(cluster: u64, member: MemberId, founders: &[u64]) -> Bootstrap {
     let founder = |id: &u64| Member {
         id: MemberId(*id),
@@ -50,11 +50,11 @@ fn steps_of(first: &Bootstrap) -> Vec<DiskOp> {
     steps
 }
 
-/// A member that had joined a cluster was started again, before anything of the log had come, with
-/// default flags. It made a first entry from them that had index and term of its cluster's, and so
-/// the two logs were taken for one: it listed a phantom, lacked a member, and never learned better.
-/// Now a member goes by what it began with, whenever its first start ended, and whatever its flags
-/// say later.
+/// A member keeps the identity of its first start, wherever that was interrupted and whatever its flags say
+/// later.
+///
+/// Otherwise a joining member restarted with default flags would create its own first entry, with the same
+/// index and term as the cluster's. Raft would treat the logs as equal, and its membership would stay wrong.
 #[test]
 fn a_member_goes_by_what_it_began_with() {
     let began = [flags(7, ME, &[1, 2, 3]), flags(7, ME, &[])];
@@ -106,7 +106,8 @@ fn a_member_goes_by_what_it_began_with() {
     assert!(counts.iter().all(|count| *count > 0), "every kind is met: {counts:?}");
 }
 
-/// The record goes once a command of the member itself was applied: then the log tells more.
+/// The origin file is removed once the member has applied a command of its own, because the log then
+/// supersedes it.
 #[test]
 fn the_record_goes_when_the_log_tells_more() {
     let mut cluster = Cluster::started(1);
@@ -145,8 +146,8 @@ fn a_record_that_is_damaged_or_anothers_is_named() {
     }
 }
 
-/// A member that was stopped just after a write had not noted that it was committed. Started again without
-/// a quorum, it held all serializable reads back.
+/// A graceful shutdown must store the commit index. Otherwise a restart without a quorum would block all
+/// serializable reads.
 #[test]
 fn a_member_that_was_stopped_serves_local_reads_without_a_quorum() {
     let mut cluster = Cluster::started(2);
@@ -157,7 +158,7 @@ fn a_member_that_was_stopped_serves_local_reads_without_a_quorum() {
     assert!(value_of(&cluster.call(ME, range("k", true))).is_some());
 }
 
-/// So did one whose log ended with the empty entry of a leader that nobody had followed.
+/// A new leader's uncommitted empty entry at the end of the log must not block serializable reads.
 #[test]
 fn an_empty_entry_that_is_not_known_to_be_committed_holds_no_read_back() {
     let mut cluster = Cluster::started(2);
@@ -176,7 +177,8 @@ fn an_empty_entry_that_is_not_known_to_be_committed_holds_no_read_back() {
     assert!(value_of(&cluster.call(second, range("k", true))).is_some());
 }
 
-/// It started as an empty cluster under the restored ID, without authentication.
+/// Without its checkpoint, the member would start as an empty cluster with the restored ID and no
+/// authentication.
 #[test]
 fn a_restored_member_does_not_start_without_its_checkpoint() {
     let (began, file) = (flags(7, ME, &[1]), File::Checkpoint(1));

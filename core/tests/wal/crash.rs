@@ -1,5 +1,5 @@
-//! Any history of batches, crashes and cuts: what was durable is found, and nothing that never
-//! was.
+//! For any sequence of batches, crashes and truncations, recovery finds everything that was durable, and
+//! nothing that was never written.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +40,7 @@ fn action() -> impl Strategy<Value = Action> {
     ]
 }
 
-/// What a log says.
+/// The logical content of a WAL.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Logged {
     hard_state: HardState,
@@ -245,7 +245,8 @@ proptest! {
         let content = damaged_history().disk.files.remove(&File::Segment(1));
         let mut content = content.expect("it is there");
         for (place, value, shift) in hits {
-            // Whole numbers are hit, in the records only, so that there is something to go on.
+            // Overwrite aligned 8-byte fields after the segment header, so that recovery gets as far as the
+            // records.
             let place = 64 + usize::try_from(place % 100).expect("it is small") * 8;
             content[place..place + 8].copy_from_slice(&(value >> shift).to_le_bytes());
         }

@@ -1,4 +1,4 @@
-//! The bytes of version 1, as they lie on disks from now on.
+//! The on-disk bytes of WAL format version 1, which must never change.
 
 use quorra_core::disk::File;
 use quorra_core::raft::{Index, LogBatch};

@@ -1,4 +1,4 @@
-//! A disk with a memory of what was synced, and a member that writes to it.
+//! A disk model that tracks which writes are synced, and a WAL writer on top of it.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use quorra_core::raft::{Entry, EntryKind, HardState, Index, LogBatch, Position, 
 use quorra_core::random::Random;
 use quorra_core::wal::{Identity, Recovered, RecoveryError, Wal, recover_from_bytes};
 
-/// The segments of these tests.
+/// The segment size in these tests.
 pub(crate) const SEGMENT_BYTES: u64 = 64 << 10;
 
 pub(crate) const IDENTITY: Identity =
@@ -70,7 +70,8 @@ impl Disk {
         }
     }
 
-    /// Any part of what is not synced arrives, in pieces of up to `piece` bytes.
+    /// Simulates a power cut: a random part of the unsynced writes survives, in pieces of up to `piece`
+    /// bytes.
     pub(crate) fn power_cut(&mut self, random: &mut Random, piece: u64) {
         for (file, offset, bytes) in std::mem::take(&mut self.unsynced) {
             let (mut from, survival) = (0, random.below(5));

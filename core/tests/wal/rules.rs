@@ -224,7 +224,7 @@ fn a_voided_log_is_kept_until_the_reset_is_durable() {
     assert_eq!(recovered.last, position(2, 21));
 }
 
-/// CVE-2020-15112: an index beyond the entries that its log had made etcd panic.
+/// CVE-2020-15112: etcd panicked on an index beyond the entries in its WAL.
 #[test]
 fn a_forged_index_is_refused_although_its_checksum_is_right() {
     // The previous index of the second record, behind the segment's header and an empty record.
@@ -273,8 +273,8 @@ fn what_cannot_be_is_named() {
     }
 }
 
-/// A failed sync left the newest records in the page cache, and clean: they were read at the next
-/// start, synced to no effect, and acknowledged.
+/// After a failed fsync, records can remain in the page cache, marked clean. The next start reads them, but
+/// another fsync does nothing, so they must be rewritten before they are acknowledged.
 #[test]
 fn what_no_later_record_vouches_for_is_written_again() {
     let mut writer = Writer::new();

@@ -1,4 +1,4 @@
-//! Space: prepared ahead in small steps, never exceeded, given back when a cut allows it.
+//! WAL space is preallocated in small steps, never exceeded, and released when the log is compacted.
 
 use quorra_core::disk::{DiskOp, File};
 use quorra_core::raft::{Index, LogBatch};

@@ -1,4 +1,4 @@
-//! What is written is read; what was damaged is either the same or refused.
+//! Round-trip tests of bbolt files, and tests that damaged files are handled safely.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -86,7 +86,7 @@ fn the_newer_whole_meta_page_counts() {
     assert_eq!(read(&Bytes::from_static(b"nothing")), Err(Damage { rule, offset: 0 }));
 }
 
-/// The tree led back to itself, and reading went on for ever.
+/// A branch page that points to itself must cause an error, not an endless loop.
 #[test]
 fn a_tree_that_leads_in_circles_ends() {
     let mut file = written(&[("key", numbered(20_000, |_| 30))]).to_vec();

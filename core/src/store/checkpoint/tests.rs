@@ -18,7 +18,7 @@ pub(in crate::store) fn apply(state: &mut State, body: Body) {
     apply_by(state, Bytes::new(), body);
 }
 
-/// The same on behalf of a user, as a command has him.
+/// Applies a command on behalf of an encoded caller.
 fn apply_by(state: &mut State, user: Bytes, body: Body) {
     while state.is_blocked() {
         state.work();
@@ -39,7 +39,7 @@ pub(in crate::store) fn put(key: u8, value: u8) -> v3::Put {
     }
 }
 
-/// Names of leases, which clients may choose below zero.
+/// Lease IDs, including a negative one, which clients may choose.
 fn any_lease() -> impl Strategy<Value = i64> {
     prop::sample::select(vec![-7, 1, 2])
 }
@@ -109,7 +109,7 @@ pub(in crate::store) fn write(
     write_chunks(state, CHECKPOINT_CHUNK_BYTES, later).concat()
 }
 
-/// The same in chunks that are closed when they have so many bytes.
+/// Like `write`, but with the given chunk size.
 fn write_chunks(
     state: &mut State,
     chunk_bytes: usize,
@@ -131,7 +131,7 @@ fn write_chunks(
     chunks
 }
 
-/// Loads a file, and sees to it that a verifier says the same of it.
+/// Loads a file, and asserts that a verifier reaches the same result.
 pub(in crate::store) fn load(file: &[u8], piece: usize) -> Result<(Position, State), DecodeError> {
     let (mut loader, mut verifier) = (Loader::new(2).adopting(), Verifier::new());
     let pieces = || file.chunks(piece.max(1)).map(Bytes::copy_from_slice);
@@ -168,7 +168,7 @@ pub(in crate::store) fn answers(state: &mut State) -> Vec<super::super::Outcome>
     answers
 }
 
-/// A checkpoint's bytes as text.
+/// Checkpoints of each format version, in hexadecimal.
 const VERSION_2: [&str; 5] = [
     "430000003b3f77e90171756f7272610002090000000000000003000000000000000300000000",
     "000000ffffffffffffffff000000000000000000000105332e352e3000002a36fe9c971700",
@@ -194,8 +194,7 @@ const VERSION_5: [&str; 1] = [
      0019000000913aab620403000000000000000100000000000000794877964471dafd",
 ];
 
-/// The layout is a promise to every checkpoint that was ever written: another one needs another
-/// version in the header, and the old ones are still read.
+/// Existing checkpoints must stay readable. A layout change needs a new version number in the header.
 #[test]
 fn the_bytes_of_version_5_stay_and_earlier_ones_are_read() {
     let mut state = State::new(10);
@@ -222,7 +221,7 @@ fn the_bytes_of_version_5_stay_and_earlier_ones_are_read() {
     }
 }
 
-/// What a checkpoint does not tell is lost for good.
+/// Authors and times must be in the checkpoint, because the log that had them is discarded.
 #[test]
 fn who_has_changed_what_and_when_is_in_it() {
     use v3::Author;
@@ -286,10 +285,10 @@ fn leases_have_a_chunk_of_their_own_and_find_their_keys_again() {
     assert_eq!(error, Some("the snapshot is missing chunks"));
 }
 
-/// A chunk's size was looked at after sixteen items of the v2 store. Past events hold the values of
-/// ordinary writes, up to 10 MiB each: twenty of them made a chunk that no start would load, and
-/// the log behind the checkpoint was gone. A key of the v3 store was one item with all its versions.
-/// Now a chunk exceeds its size by one value at most, and every value is written once or twice.
+/// An oversized chunk cannot be loaded, and by then the log that it replaces may be gone.
+///
+/// v2 events and the versions of a v3 key can each hold up to 10 MiB. So a chunk must exceed its target size
+/// by at most one value, and no value may be written more than twice.
 #[test]
 fn many_large_values_of_one_key_make_no_large_chunk() {
     const VALUE: usize = 100_000;
@@ -314,8 +313,7 @@ fn many_large_values_of_one_key_make_no_large_chunk() {
     assert_eq!(again, write(&mut state, &mut core::iter::empty()));
 }
 
-/// A checkpoint waited until everything was gone that compaction had made superfluous. Whoever compacted
-/// again and again, or had long transactions waiting, kept it off for ever: the log filled the disk.
+/// Repeated compactions and long transactions must not delay a checkpoint forever, or the WAL fills the disk.
 #[test]
 fn who_compacts_again_and_again_keeps_no_checkpoint_off() {
     let mut state = State::new(3);
@@ -348,8 +346,8 @@ fn who_compacts_again_and_again_keeps_no_checkpoint_off() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
-    /// A loaded checkpoint is the state it was taken of, whatever was applied meanwhile, however
-    /// far removals had come, and it goes on as the original does.
+    /// A loaded checkpoint equals the state at its start, regardless of concurrent writes and pending
+    /// deletions, and then behaves like the original.
     #[test]
     fn a_checkpoint_is_the_state_it_was_taken_of(
         before in prop::collection::vec(any_body(), 0..40),
@@ -399,7 +397,7 @@ proptest! {
         prop_assert!(load(&doubled, 100).is_err());
     }
 
-    /// Also where the checksums match.
+    /// The random chunks have valid checksums, so they reach the decoders.
     #[test]
     fn no_bytes_make_the_loader_panic(
         chunks in prop::collection::vec((0..8_u8, prop::collection::vec(any::<u8>(), 0..60)), 0..6),
@@ -423,8 +421,7 @@ proptest! {
     }
 }
 
-/// What a verifier had kept of a large checkpoint, directories above all, went in one step that could
-/// take longer than any other.
+/// A verifier can retain many directories. Dropping them all at once would stall the event loop.
 #[test]
 fn what_a_verifier_keeps_is_dropped_in_slices() {
     let mut state = State::new(10);

@@ -63,7 +63,7 @@ fn txn() -> Txn {
     Txn { compares: vec![compare], success: vec![Op::Range(range)], failure: vec![Op::Txn(nested)] }
 }
 
-/// The same promise for changes of users and roles; the last one tells who asks.
+/// The encoding of auth changes must never change either. The last case includes the caller.
 #[test]
 fn the_bytes_of_changes_of_users_and_roles_stay() {
     let (name, hash) = ("u".into(), Some(PasswordHash("h".into())));
@@ -108,8 +108,8 @@ fn the_bytes_of_changes_of_users_and_roles_stay() {
     }
 }
 
-/// The layout is a promise to every log and checkpoint that was ever written: these bytes
-/// never change, they are only joined by those of later versions.
+/// Existing logs and checkpoints must stay readable. These bytes never change, and later versions only add
+/// rows.
 #[test]
 fn the_bytes_of_version_1_stay() {
     let path = Path::clean(b"/p");

@@ -1,4 +1,4 @@
-//! A store that goes to etcd's file and comes back answers as before.
+//! A store that is exported as an etcd snapshot and imported again gives the same responses.
 
 use proptest::prelude::*;
 
@@ -51,7 +51,7 @@ fn imported(file: &Bytes) -> Result<State, Damage> {
     })
 }
 
-/// The file of an empty store, as the figures of etcd's tools describe it.
+/// Checks the buckets and the `snapshot status` statistics of an empty store's snapshot.
 #[test]
 fn an_empty_store_has_all_buckets() {
     let file = exported(&mut State::new(2), &mut core::iter::empty());
@@ -63,7 +63,7 @@ fn an_empty_store_has_all_buckets() {
     assert_eq!(particulars(&bolt).expect("it is").applied_index, 9);
 }
 
-/// One that took its time held a compaction back, and the next one waited behind both.
+/// A running export holds back a compaction, and the next export has to wait for both.
 #[test]
 fn while_a_file_is_made_nothing_goes_that_it_needs() {
     let mut state = State::new(100);
@@ -81,7 +81,7 @@ fn while_a_file_is_made_nothing_goes_that_it_needs() {
     assert!(Export::of(&state, AT, Scope::Both, 1, Instant(0)).is_some());
 }
 
-/// More of them than are written in one go, with names on both sides of zero.
+/// Uses more leases than one slice writes, with both negative and positive IDs.
 #[test]
 fn leases_come_along_with_what_they_have_left() {
     let mut state = State::new(2);
@@ -104,8 +104,8 @@ fn leases_come_along_with_what_they_have_left() {
     }
 }
 
-/// The end of a restored lease read in the log like the wish of a client without a name, and was
-/// refused wherever users count: its keys stayed for ever.
+/// The expiry of a restored lease must not look like an anonymous client's revocation. With authentication
+/// enabled that would be rejected, and the lease's keys would never be deleted.
 #[test]
 fn a_restored_lease_ends_although_users_count() {
     use v3::auth::Change;
@@ -124,7 +124,7 @@ fn a_restored_lease_ends_although_users_count() {
     assert_eq!(found.v3().lease(lease), None);
 }
 
-/// Whom nobody let in before is not let in afterwards.
+/// A restore must not grant access that the original cluster denied.
 #[test]
 fn users_and_roles_come_along() {
     use v3::auth::Change;
@@ -255,7 +255,7 @@ fn a_file_is_given_up_when_too_much_of_v2_has_to_be_kept_for_it() {
 }
 
 proptest! {
-    /// A compaction may be in force and not carried out.
+    /// The export may start while a compaction has been applied, but has not removed its history yet.
     #[test]
     fn a_file_is_that_of_any_moment(bodies in prop::collection::vec(any_body(), 0..60)) {
         let mut state = State::new(2);
@@ -278,7 +278,7 @@ proptest! {
         let mut found = imported(&file).expect("what was written is read");
         prop_assert_eq!(answers(&mut found), expected);
         prop_assert_eq!(found.v2().hash(), v2_hash);
-        // It goes on as a checkpoint, and as a file.
+        // The imported state survives a checkpoint and a second export.
         let checkpoint = write(&mut found, &mut core::iter::empty());
         let (_, mut loaded) = load(&checkpoint, 999).expect("what was written is read");
         prop_assert_eq!(loaded.hash(), found.hash());

@@ -103,7 +103,7 @@ fn what_changes_nothing_takes_no_v2_index() {
     assert_eq!((counted.creates.success, counted.deletes.success), (3, 1));
 }
 
-/// What is asked now may be judged by rules that came after it.
+/// A write is authorized by the permissions at its log index, which may have changed since it was proposed.
 #[test]
 fn a_write_is_judged_where_it_stands_in_the_log() {
     use v2::auth::{Change as Rule, ChangeError, PasswordHash, Permissions};
@@ -175,9 +175,8 @@ fn v3_put(key: &'static str, lease: Option<i64>, previous: bool) -> Body {
     Body::V3(v3::Write::Put(v3::Put { key, value, lease, previous }))
 }
 
-/// Each of these was open in some release of etcd (CVE-2026-33343 and CVE-2026-33413 among them): what
-/// transactions do within transactions, the pair before a write for who may not read it, and leases
-/// that have keys of others.
+/// Covers authorization bypasses of some etcd releases, including CVE-2026-33343 and CVE-2026-33413: nested
+/// transactions, `prev_kv` without read permission, and leases with other users' keys.
 #[test]
 fn a_v3_write_is_judged_where_it_stands_in_the_log() {
     use v3::auth::{Caller as V3Caller, Refusal};
@@ -232,7 +231,7 @@ fn a_v3_write_is_judged_where_it_stands_in_the_log() {
     }
 }
 
-/// What both APIs can change has one guard at a time.
+/// Anything that both APIs can change is authorized by only one of them at a time.
 #[test]
 fn nobody_gets_round_the_users_of_one_api_by_the_other() {
     use v2::auth::{Change as Rule, ChangeError};
@@ -265,7 +264,7 @@ fn nobody_gets_round_the_users_of_one_api_by_the_other() {
     assert_eq!(log.apply_for(Some(&v2_root), 1, add()), denied, "v3's users count for members");
 }
 
-/// Until the removal of many keys is carried out, members differ in what a lease seems to have.
+/// While a large deletion is in progress, members can disagree on which keys a lease has.
 #[test]
 fn a_write_that_leases_decide_waits_for_removals() {
     use v3::auth::Caller as V3Caller;
@@ -293,8 +292,8 @@ fn a_write_that_leases_decide_waits_for_removals() {
     assert!(matches!(outcome, Outcome::V3(Ok(_))), "it has no keys of others any more");
 }
 
-/// The state took the newest stamp it had ever seen: after one that was ten years ahead, no node
-/// ended for ten years. What leaders say of the time is theirs to keep right.
+/// If the state used the highest stamp it had seen, one stamp far in the future would stop all expiry until
+/// then. Keeping the stamps right is the leader's job.
 #[test]
 fn a_time_to_live_counts_from_the_stamp_of_its_own_command() {
     let mut log = Log::new(10);

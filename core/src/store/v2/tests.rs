@@ -1,5 +1,4 @@
-//! The rules of `etcd-v2.md`, row by row, and the store against a model that does everything the
-//! simple way.
+//! Tests the rules of `etcd-v2.md` row by row, and compares the store with a naive model.
 
 mod listing;
 mod model;
@@ -87,7 +86,7 @@ fn get(key: &str, recursive: bool) -> Get {
     Get { path: path(key), recursive, sorted: true }
 }
 
-/// Reads a node, node by node; in one go it is the same.
+/// Reads a node in slices of one node, and checks that an unsliced read gives the same result.
 fn read(store: &mut Store, key: &str, recursive: bool) -> Result<Rc<Event>, Error> {
     let (id, get) = (ListingId(0), get(key, recursive));
     let in_one_go = store.read(id, &get, usize::MAX);
@@ -151,7 +150,7 @@ fn tell(outcome: &Result<Rc<Event>, Error>) -> String {
     }
 }
 
-/// The store as a checkpoint with slices of this size would bring it back.
+/// The store after a checkpoint round trip in slices of this size.
 fn reloaded(store: &mut Store, slice: usize) -> Store {
     store.begin_checkpoint(usize::MAX);
     let mut items = Vec::new();
@@ -168,8 +167,8 @@ fn load(items: Vec<u8>) -> Store {
     store
 }
 
-/// A store that is taken over has an empty slot at its index. The key that was written last before, and
-/// then again, named that slot for its value before: no start could read such a checkpoint.
+/// An imported store has an empty history slot at its index. If the key with that modified index is
+/// overwritten, its previous value must not refer to the slot, or the checkpoint cannot be loaded.
 #[test]
 fn a_key_that_was_written_last_before_an_import_and_again_is_read_back() {
     let entry = Entry {

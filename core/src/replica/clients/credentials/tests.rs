@@ -20,7 +20,7 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// One whose secret is drawn.
+    /// A fixture whose secret is already generated.
     fn new() -> Self {
         let mut fixture = Self::default();
         assert_eq!(fixture.ask(1, "h", "first"), None);
@@ -92,7 +92,7 @@ fn wrong_passwords_push_each_other_out() {
     assert_eq!(fixture.ask(9, "h", "0"), None, "the first one is forgotten");
 }
 
-/// Guesses filled the queue, and the one who knew the password was refused with them.
+/// A flood of wrong guesses must not lock out the client that has the right password.
 #[test]
 fn who_knows_his_password_is_next_whoever_guesses_it() {
     let mut fixture = Fixture::new();
@@ -108,7 +108,7 @@ fn who_knows_his_password_is_next_whoever_guesses_it() {
     assert!(matches!(told, Finished::Verified { requests, .. } if requests == [RequestId(50)]));
 }
 
-/// Refusals told which users exist: only theirs took the time of a hash.
+/// A login as an unknown user must cost a hash too, or its timing would reveal which users exist.
 #[test]
 fn whoever_does_not_exist_waits_as_long_and_is_never_right() {
     let mut fixture = Fixture::new();

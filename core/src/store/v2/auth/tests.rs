@@ -139,7 +139,7 @@ fn granting_and_revoking_keep_lists_sorted() {
 #[test]
 fn patterns_cover_prefixes_or_one_key() {
     let rows: [(&str, &str, bool, bool, bool); 19] = [
-        // pattern, key, slash behind it, plain, recursive
+        // Columns: pattern, key, trailing slash, permits plain access, permits recursive access.
         ("/a", "/a", false, true, false),
         ("/a", "/a", true, false, false),
         ("/a/", "/a", true, true, false),
@@ -238,7 +238,7 @@ fn a_digest_is_none_before_the_first_change_and_depends_on_all_of_it() {
     }
 }
 
-/// Checkpoints from before there were users are those of a store without any.
+/// A checkpoint that predates v2 auth equals that of a store without users.
 #[test]
 fn a_store_without_changes_has_no_records() {
     assert_eq!(record::all(&Auth::default()).count(), 0);

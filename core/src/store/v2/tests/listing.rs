@@ -1,17 +1,17 @@
-//! Large reads: told bit by bit, while the store goes on changing.
+//! Large reads, which are streamed while the store accepts writes.
 
 use proptest::prelude::*;
 
 use super::model::{paths, perform, steps};
 use super::*;
 
-/// Takes so many nodes at a time.
+/// A client that accepts only `room` nodes at a time.
 struct Reader {
     id: ListingId,
     listing: Listing,
     assembly: Assembly,
     room: usize,
-    /// What there was when it began.
+    /// The result of the same read at the time when the listing began.
     expected: NodeView,
 }
 
@@ -69,7 +69,7 @@ proptest! {
             perform(&mut store, &mut clock, step, slice);
             store.work(slice);
             store.check();
-            // The first to begin is the last to read on: its past goes back furthest.
+            // Advance the newest reader first, so that the oldest needs its preimages longest.
             if let Some(reader) = readers.last_mut()
                 && reader.go_on(&store, budget, room) == Progress::Ended
             {
@@ -98,7 +98,7 @@ fn put(key: &str, value: &Bytes) -> Write {
     Write::Set { path, value, directory: false, ttl: None, refresh: false }
 }
 
-/// Nine keys, whose values are more than is kept for readers.
+/// Nine keys whose values together exceed the limit on preimages.
 fn large_store() -> (Store, Bytes) {
     let value = Bytes::from(std::vec![b'x'; crate::limits::V2_PREIMAGES_BYTES_MAX / 8]);
     (store_of(&keys(0..9).map(|key| put(&key, &value)).collect::<Vec<_>>()), value)
@@ -111,8 +111,8 @@ fn begin(store: &mut Store, id: u64, key: &str) -> Listing {
     }
 }
 
-/// Writers once waited until the slowest reader of a large directory had all of it. Now what they
-/// replace is kept for him, up to a bound; then he is given up, and nobody else.
+/// Writes never wait for a slow listing. Old nodes are kept for it up to a limit, and then only that listing
+/// is aborted.
 #[test]
 fn whoever_reads_too_slowly_is_given_up_before_any_writer_waits() {
     let (mut store, value) = large_store();

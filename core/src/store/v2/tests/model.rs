@@ -28,7 +28,7 @@ impl Model {
         self.nodes.keys().filter(|key| key.starts_with(&prefix)).cloned().collect()
     }
 
-    /// The first obstacle on the way to a path: a missing component, or a file with more behind.
+    /// The first error in resolving a path: a missing component, or a file where a directory is needed.
     fn obstacle(&self, path: &Path) -> Option<(ErrorKind, Vec<u8>)> {
         for place in path.lineage().skip(1) {
             match self.nodes.get(place) {
@@ -198,7 +198,7 @@ impl Model {
 #[derive(Clone, Debug)]
 pub(super) enum Step {
     Write(Write),
-    /// The clock goes on by as many seconds, then everything due expires.
+    /// Advances the clock by this many seconds, and expires what is due.
     Expire(i64),
     Touch,
 }

@@ -1,4 +1,4 @@
-//! Watches and the rights of who opened them.
+//! Watches and the permissions of their users.
 
 use alloc::vec;
 
@@ -46,8 +46,8 @@ fn guarded() -> Store {
     store
 }
 
-/// A watch outlived the rights that it was opened with, as in etcd: who was thrown out went on
-/// reading. Now it ends before it says anything more, even of what happened before.
+/// Unlike in etcd, a watch ends when its user loses read permission. Not even its queued events are
+/// delivered.
 #[test]
 fn whoever_may_not_read_any_more_hears_nothing_more() {
     let (name, hash) = (String::from("ann"), None);

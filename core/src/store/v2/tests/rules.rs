@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Applies each write in turn and compares what is told of it.
+/// Applies each write in turn, and compares its result with the expected text.
 fn play(store: &mut Store, rows: &[(Write, &str)]) {
     for (write, expected) in rows {
         let before = (store.index(), store.hash());
@@ -157,7 +157,7 @@ fn ttls_wrap_around_as_in_go() {
         (100, Some(NOON.0 + 100 * SECOND)),
         // The sum overflows to a time before 2000: no expiration on set.
         (9_223_372_037, None),
-        // All ones is one second ago.
+        // `u64::MAX` wraps to a TTL of -1.
         (u64::MAX, Some(NOON.0 - SECOND)),
     ];
     for (ttl, expected) in rows {

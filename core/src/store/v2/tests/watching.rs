@@ -1,4 +1,4 @@
-//! Who hears what, and when.
+//! Which watchers receive which events, and when.
 
 use super::*;
 use crate::limits;
@@ -7,7 +7,7 @@ pub(super) fn watch(key: &str, recursive: bool, stream: bool, since: u64) -> Wat
     Watch { path: path(key), recursive, stream, wait_index: (since > 0).then_some(since) }
 }
 
-/// Everything that a watch has to say now.
+/// Drains a watch's pending output.
 pub(super) fn pull(store: &mut Store, id: u64) -> Vec<String> {
     let mut told = Vec::new();
     while let Some(heard) = store.next_heard(WatchId(id)) {
@@ -160,7 +160,8 @@ fn a_slow_stream_gets_what_was_queued_and_is_told_that_there_was_more() {
     assert_eq!(told.last().map(String::as_str), Some("Overflow"));
 }
 
-/// Of 256 writes that were applied in one turn a stream heard a hundred, and then nothing ever again.
+/// One event-loop iteration can apply more writes than etcd's queue of 100 events holds. A stream must still
+/// receive all of them.
 #[test]
 fn a_stream_hears_a_whole_batch() {
     let mut store = Store::new();

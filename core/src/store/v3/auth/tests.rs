@@ -32,7 +32,7 @@ fn after(changes: impl IntoIterator<Item = Change>) -> Auth {
     auth
 }
 
-/// Users `root`, `u` with the given permissions of a role `r`, and the rules count.
+/// Enables authentication with the users `root` and `u`. The latter has the role `r` with the given grants.
 pub(in crate::store) fn enabled_with(grants: impl IntoIterator<Item = Change>) -> Auth {
     let front =
         [add_user("root"), give("root", "root"), add_user("u"), Change::AddRole("r".into())];
@@ -93,7 +93,7 @@ fn changes_are_refused_in_etcds_order_and_counted() {
     assert_eq!(auth.bytes, 0, "nothing is left");
 }
 
-/// What a password is for somebody who is known by his certificate: nothing, for ever.
+/// Changing the password of a certificate-only user does not give that user a password.
 #[test]
 fn a_user_without_a_password_stays_without() {
     let no_password = Change::AddUser { name: "cert".into(), hash: None };
@@ -215,7 +215,7 @@ fn what_is_written_is_read() {
 #[test]
 fn users_and_roles_have_a_bound() {
     let mut auth = Auth::default();
-    // The first record once had none, and behind it nothing could be changed any more.
+    // The limit also applies to the first record. An oversized one would block all later changes.
     let huge = Change::AddRole("x".repeat(limits::V3_AUTH_BYTES_MAX));
     assert_eq!(auth.apply(&huge), Err(Refusal::TooLarge));
     let name = |number: usize| format!("{number}{}", "x".repeat(60_000));

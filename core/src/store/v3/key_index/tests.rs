@@ -36,7 +36,8 @@ fn the_newest_change_at_a_place_is_found() {
 }
 
 fn any_key() -> impl Strategy<Value = Bytes> {
-    // Long common fronts, keys that continue others, zeros at the end: what heads may confuse.
+    // Cases that truncated key heads could confuse: long common prefixes, keys that extend other keys, and
+    // trailing zeros.
     prop::collection::vec(prop_oneof![Just(0_u8), Just(b'a'), Just(b'b')], 1..14)
         .prop_map(Bytes::from)
 }

@@ -1,10 +1,10 @@
-//! What people see who look through the store.
+//! The queries with which users browse keys and their history.
 
 use super::*;
 
 const MANY: usize = usize::MAX;
 
-/// The names of a level, page by page of so many rows and visits.
+/// Lists the names directly under a prefix, in pages limited to `limit` rows and `visits` visits.
 fn level(
     store: &Store,
     prefix: &str,
@@ -109,7 +109,7 @@ fn the_past_of_a_key_begins_with_the_newest_change() {
     assert_eq!(told(store.past(b"k", 0, 2)), (vec![5, -4], true));
     assert_eq!(told(store.past(b"k", 4, 2)), (vec![3, 2], false));
     assert_eq!(told(store.past(b"none", 0, 2)), (vec![], false));
-    // A key that was written once had no past before any revision: the page showed it empty.
+    // A key with only one version must still have a history for the dashboard to show.
     let once = store_of(&[("k", "1")]);
     assert_eq!(told(once.past(b"k", 3, 1)), (vec![2], false));
     assert_eq!(told(once.past(b"k", 2, 1)), (vec![], false));
@@ -152,7 +152,8 @@ fn changes_are_told_revision_by_revision() {
     }
 }
 
-/// A checkpoint keeps milliseconds, so a member that had loaded one showed another time than the rest.
+/// A checkpoint stores milliseconds. With finer times, a member that has loaded one would differ from the
+/// others.
 #[test]
 fn a_deletion_has_its_time_in_whole_milliseconds() {
     let mut store = store_of(&[("k", "v")]);

@@ -202,7 +202,7 @@ fn a_put_that_keeps_the_value_does_not_copy_damage() {
     write(&mut damaged(), Write::Put(Put { value: None, ..sized(0, 0) }));
 }
 
-/// A slow watch kept a block for each of its values, and was aborted when one of them had moved.
+/// A slow watch must not retain a whole block for each of its values, nor be aborted when one is relocated.
 #[test]
 fn a_kept_revision_keeps_no_block_that_the_store_has_left() {
     let mut state = State::new(SLICE_KEYS);

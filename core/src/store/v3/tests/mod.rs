@@ -1,4 +1,4 @@
-//! The store against a naive model, etcd's rules one by one, and the promises about long work.
+//! Tests the store against a naive model, against etcd's rules, and for its guarantees about sliced work.
 
 mod browsing;
 mod layout;
@@ -39,7 +39,7 @@ fn then(success: Vec<Op>) -> Txn {
     Txn { success, ..Txn::default() }
 }
 
-/// A store that is given requests which fit a slice.
+/// A store with these pairs, whose slices are large enough for every request to finish at once.
 fn store_of(pairs: &[(&str, &str)]) -> Store {
     let mut store = Store::new(1_000_000);
     for (key, value) in pairs {

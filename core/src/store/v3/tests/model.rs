@@ -1,4 +1,4 @@
-//! A model that copies itself for each revision, and stores that are cut into slices.
+//! Compares stores of various slice sizes with a model that keeps a full copy of each revision.
 
 use super::*;
 use crate::raft::Index;
@@ -274,7 +274,7 @@ fn record(key: &Bytes, version: &Version) -> Record {
     Record::new(*create, *modified, *version, *lease, key, value)
 }
 
-/// A store with a slice of its own, and the answers it owes.
+/// A store with a given slice size, and the expected responses to its unfinished requests.
 struct Sliced {
     store: Store,
     owed: Map<WorkId, Finished>,
@@ -317,7 +317,7 @@ impl Sliced {
         self.expect(outcome, expected);
     }
 
-    /// Nothing may change meanwhile.
+    /// Reads a lease's keys to completion, because no write may run during that read.
     fn lease_keys(&mut self, lease: i64, expected: &Finished) {
         self.unblock();
         let outcome = self.store.lease_keys(LeaseId(lease), WorkId(self.next));
@@ -452,7 +452,7 @@ fn any_action() -> impl Strategy<Value = Action> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
-    /// Wherever work is cut, and whatever is applied meanwhile, every answer is the model's.
+    /// Every response equals the model's, regardless of the slice size and of concurrent writes.
     #[test]
     fn slices_are_invisible(actions in prop::collection::vec(any_action(), 0..40)) {
         let mut model = Model::new();

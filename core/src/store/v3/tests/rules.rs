@@ -75,7 +75,7 @@ fn a_put_checks_before_it_changes() {
         (keep_value("b"), Err(Error::KeyNotFound)),
         (keep_lease("b"), Err(Error::KeyNotFound)),
         (leased, Err(Error::LeaseNotFound)),
-        // It looks for its lease first.
+        // The lease is checked before the key.
         (leased_absent, Err(Error::LeaseNotFound)),
         (keep_value("a"), Ok("a=1")),
         (keep_lease("a"), Ok("a=2")),
@@ -103,7 +103,7 @@ fn a_failing_transaction_changes_nothing() {
         // 3 is the revision that the transaction itself would make.
         (vec![Op::Put(put("b", "")), at(3)], Err(Error::FutureRevision)),
         (vec![Op::Put(put("b", "")), nested], Err(Error::FutureRevision)),
-        // The first one that is wrong tells.
+        // The first failing operation determines the error.
         (vec![at(9), Op::Put(leased.clone())], Err(Error::FutureRevision)),
         (vec![Op::Put(leased), at(9)], Err(Error::LeaseNotFound)),
         (vec![Op::Put(put("b", "")), at(-2)], Err(Error::Compacted)),
@@ -117,7 +117,7 @@ fn a_failing_transaction_changes_nothing() {
         assert_eq!(outcome.map(|_| ()), expected, "{ops:?}");
         assert_eq!((store.hash(), store.bytes()) == before, expected.is_err(), "{ops:?}");
     }
-    // The list that is not taken is not checked.
+    // The branch that is not taken is not checked.
     let mut store = store_of(&[]);
     let txn = Txn { failure: vec![at(9)], ..Txn::default() };
     assert!(apply(&mut store, Write::Txn(txn)).is_ok());
@@ -241,7 +241,7 @@ fn statistics_count_as_etcd_counts() {
     let mut store = Store::new(1_000_000);
     let mut step = |write: Write, expected: [u64; 4]| {
         let before = store.statistics();
-        // A refusal counts too, up to where it is found out.
+        // A rejected request still counts the operations before its error.
         let _outcome = store.apply(write.clone(), WorkId(0)).expect("the slice suffices");
         let after = store.statistics();
         let counted = [
@@ -298,7 +298,7 @@ fn reads_count_and_one_that_is_refused_does_too() {
     assert_eq!((store.statistics().ranges, store.statistics().transactions), (6, 1));
 }
 
-/// Watchers who wanted the pair before a removal were told what the same transaction had put.
+/// A delete event's `prev_kv` comes from the previous revision, not from a put in the same transaction.
 #[test]
 fn the_pair_before_a_change_is_that_of_the_revision_before() {
     let within = |op| Op::Txn(then(vec![op]));
@@ -317,7 +317,7 @@ fn the_pair_before_a_change_is_that_of_the_revision_before() {
     }
 }
 
-/// Watchers who wanted no removals were handed each removed key, only to drop it.
+/// The store applies watch filters itself, so that a watcher need not visit each deleted key only to drop it.
 #[test]
 fn what_is_filtered_out_is_neither_handed_over_nor_counted_as_told() {
     use crate::store::v3::Filter;
@@ -337,8 +337,8 @@ fn what_is_filtered_out_is_neither_handed_over_nor_counted_as_told() {
     assert_eq!(keys(true, true, 0), b"");
 }
 
-/// A removal of a million keys in etcd became a million changes of one revision here, which every step
-/// that came to it looked at.
+/// etcd stores a range deletion as one tombstone per key. The import merges them, or every scan of that
+/// revision would have to visit them all.
 #[test]
 fn tombstones_that_follow_each_other_are_one_removal() {
     let mut import = Import::new(-1).expect("it was never compacted");

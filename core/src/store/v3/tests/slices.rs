@@ -1,4 +1,4 @@
-//! What long work may not do: hold up small writes, lose answers, or go on for nobody.
+//! Sliced work must not delay small writes, lose responses, or continue a canceled read.
 
 use super::*;
 use crate::raft::Index;
@@ -35,7 +35,7 @@ fn small_writes_pass_a_long_removal() {
     assert_eq!(long, None);
     assert!(!store.is_blocked(), "the first key shows that something is removed");
     assert_eq!(store.hash(), None);
-    // It is in force at once, ahead of its cursor too.
+    // The deletion takes effect at once, even for keys that its cursor has not reached.
     let last = put("0999", "new");
     let outcome = store.apply(Write::Put(Put { previous: true, ..last }), WorkId(2));
     let revision = KEYS as i64 + 3;
@@ -56,8 +56,8 @@ fn small_writes_pass_a_long_removal() {
     assert!(store.hash().is_some());
 }
 
-/// A compaction was carried out once the hash of what it takes was worked out. Whoever compacted with
-/// every write had ever more hashes waiting, and nothing ever went.
+/// A compaction waits for the hash of the history that it removes. Compacting after every write must not
+/// queue up hashes so that nothing is ever freed.
 #[test]
 fn the_past_goes_however_often_it_is_compacted() {
     let mut store = store();
@@ -107,7 +107,7 @@ fn only_conditions_and_the_search_for_a_change_block() {
     assert!(matches!(&finished[..], [(WorkId(1), Ok(Answer::Txn { succeeded: true, .. }))]));
     assert_eq!(store.apply(Write::DeleteRange(delete(everything())), WorkId(3)), None);
     assert!(!store.is_blocked());
-    // Everything is gone, if not carried out: the second removal has to look for a survivor.
+    // All keys are logically deleted but not yet removed, so the second deletion has to scan for a live one.
     assert_eq!(store.apply(Write::DeleteRange(delete(everything())), WorkId(4)), None);
     assert!(store.is_blocked());
     let (finished, _) = drain(&mut store);
@@ -177,7 +177,7 @@ fn long_answers_are_given_back_in_slices_by_whoever_lets_go_of_them() {
     drop(answers);
     let slices = reclaim(&mut store);
     assert!((100..KEYS).contains(&slices), "{slices} slices for two answers of {KEYS} records");
-    // One that was cancelled when half of it was gathered.
+    // A read that is canceled halfway through.
     assert_eq!(store.range(&Range { revision: 900, ..range(everything()) }, WorkId(3)), None);
     (0..KEYS / SLICE / 2).for_each(|_| assert_eq!(store.work(), []));
     store.cancel(WorkId(3));
@@ -186,8 +186,8 @@ fn long_answers_are_given_back_in_slices_by_whoever_lets_go_of_them() {
     assert!((10..KEYS).contains(&slices), "{slices} slices for half an answer");
 }
 
-/// Who takes none of his answers had ever more of them gathered: a thousand whole reads of 50,000 keys
-/// took 400 MB. What he keeps is bounded now, and what he gives back is another one's.
+/// Responses that clients have not consumed are limited in total size. Further long reads wait until that
+/// memory is returned.
 #[test]
 fn long_reads_wait_for_readers_who_keep_their_answers() {
     let mut store = store();
@@ -219,8 +219,8 @@ fn one_request_never_waits_for_itself() {
     assert!(!store.is_starved());
 }
 
-/// A lease that a million keys have must end like a removal of all of them: at once, as a whole, and
-/// without holding up what comes behind it.
+/// Revoking a lease with many keys works like a range deletion: it takes effect atomically and at once,
+/// without delaying later writes.
 #[test]
 fn small_writes_pass_the_end_of_a_large_lease() {
     let mut store = Store::new(SLICE);
@@ -238,7 +238,7 @@ fn small_writes_pass_the_end_of_a_large_lease() {
     assert_eq!(store.revoke(lease, None, WorkId(1)), None);
     assert!(!store.is_blocked());
     let revision = store.revision();
-    // The name is free again, and a key that is put anew has nothing to do with the old lease.
+    // The lease ID can be reused at once, and a key that is put again is unaffected by the old lease.
     assert_eq!(store.grant(lease, terms), Ok(()));
     let outcome = store.apply(Write::Put(Put { previous: true, ..leased("0999") }), WorkId(2));
     assert_eq!(outcome, Some(Ok(Answer::Put { revision: revision + 1, previous: None })));

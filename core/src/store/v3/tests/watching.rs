@@ -5,19 +5,19 @@ use alloc::format;
 use proptest::prelude::*;
 use std::collections::BTreeMap as Map;
 
-/// What a watcher is told: when, of which key, the value unless it was removed, and the value before.
+/// A watch event: the revision, the key, the value (None for a deletion) and the previous value.
 type Told = (i64, Bytes, Option<Bytes>, Option<Bytes>);
 
 /// What happens to store and model.
 #[derive(Clone, Debug)]
 enum Step {
-    /// Operations of one transaction, on keys that do not meet: a value, or a removal up to a key.
+    /// One transaction's puts and range deletions, on keys that do not overlap.
     Write(Vec<(u8, Option<u8>)>),
     /// A slice of long work.
     Work,
-    /// A turn ends: everybody who is hit reads.
+    /// An event-loop iteration ends, and every notified watcher reads its events.
     Hear,
-    /// Somebody begins to watch, from so many revisions back.
+    /// Opens a watch that starts this many revisions in the past.
     Watch(Interval, i64),
     /// The oldest watcher leaves.
     Leave,
@@ -49,13 +49,13 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A watcher as a client keeps him.
+/// The client-side state of a watcher.
 struct Cursor {
     interval: Interval,
     first: i64,
-    /// Everything before was told.
+    /// All events before this revision were delivered.
     next: i64,
-    /// He has something to read from there.
+    /// The revision from which the watcher has events to read, if any.
     start: Option<i64>,
     told: Vec<Told>,
 }
@@ -148,7 +148,7 @@ impl World {
 
     fn hear(&mut self) {
         for Hit { watcher, revision } in self.store.take_hits() {
-            // Whoever has just left may be told once more.
+            // A watcher that was just canceled may get one more notification.
             let Some(cursor) = self.cursors.get_mut(&watcher) else { continue };
             cursor.start.get_or_insert_with(|| revision.max(cursor.next));
         }
@@ -179,8 +179,8 @@ impl World {
 }
 
 proptest! {
-    /// Each watcher is told everything that happened in his interval since he began, in order and
-    /// once, and whoever is not hit misses nothing; however removals were cut into slices.
+    /// Each watcher receives every event in its range since its start revision, in order and exactly once,
+    /// however deletions are sliced. A watcher that is not notified misses nothing.
     #[test]
     fn watchers_hear_everything_in_order_and_once(
         steps in prop::collection::vec(step(), 1..80),
@@ -213,7 +213,7 @@ proptest! {
     }
 }
 
-/// The tree of ranges stays balanced and finds what a look at all ranges finds.
+/// The tree of ranges stays balanced, and finds the same watchers as a linear scan.
 #[test]
 fn ranges_that_come_in_order_are_found_as_quickly() {
     let mut store = Store::new(100);
@@ -233,7 +233,7 @@ fn ranges_that_come_in_order_are_found_as_quickly() {
     assert_eq!(hit, (0..2_000).filter(holds).collect::<Vec<_>>());
 }
 
-/// A member that was away receives a whole state. Its watchers go on from where they were.
+/// When a member installs a snapshot, its watchers continue from their positions.
 #[test]
 fn watchers_outlive_the_store_that_they_watched() {
     let mut before = store_of(&[("a", "1")]);
