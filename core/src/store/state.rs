@@ -120,7 +120,8 @@ impl State {
         &self.particulars
     }
 
-    /// Only for an import, before the state is replicated.
+    /// Only for an import or a salvage, before the state is replicated, and for applying the commands of a
+    /// live import.
     pub(super) fn particulars_mut(&mut self) -> &mut Particulars {
         &mut self.particulars
     }
