@@ -1,8 +1,8 @@
-//! One request and one response for all of HTTP: 1.1 and 2, JSON and gRPC; and what a protocol
-//! does on a connection, bytes in and bytes out.
+//! The request and response types that HTTP/1.1, HTTP/2, JSON and gRPC share, and the interface of
+//! a connection's protocol state machine.
 //!
-//! The invariant: a [`Protocol`] holds no more than its bounds, whatever its peer sends or fails to
-//! read. It says [`Protocol::is_full`], and its connection is read no further until it is not.
+//! The invariant: a [`Protocol`] buffers no more than its limits allow, whatever its peer sends or
+//! fails to read. The connection is not read while [`Protocol::is_full`] is true.
 
 use bytes::{Bytes, BytesMut};
 use quorra_core::limits;
@@ -70,7 +70,7 @@ pub struct Headers {
     /// For each field where its name ends and where its value ends; it starts where the one
     /// before it ends.
     ends: Vec<(u32, u32)>,
-    /// A bit for each length that a name has: most fields that are asked for are not there.
+    /// One bit for each name length in use, modulo 32. Most lookups are for absent fields and end here.
     name_lengths: u32,
 }
 
@@ -156,15 +156,15 @@ impl Headers {
     }
 }
 
-/// A whole request. For a gRPC call `body` is the first message, without its prefix; a conversation
-/// has none yet.
+/// A complete request. For a gRPC call, `body` is the first message without its prefix. It is empty
+/// if `is_conversation` is true.
 #[derive(Clone, Debug)]
 pub struct Request {
     /// What to do.
     pub method: Method,
     /// The path as it came: percent-encoded, without the query.
     pub path: Bytes,
-    /// Behind the question mark, as it came.
+    /// The query string, still percent-encoded.
     pub query: Option<Bytes>,
     /// The fields; for HTTP/2 without pseudo-headers, `:authority` as `host`.
     pub headers: Headers,
@@ -195,15 +195,17 @@ impl Request {
         }
     }
 
-    /// What it holds. A few bytes of HPACK may stand for a megabyte of fields.
+    /// The size of the decoded request. A few bytes of HPACK may expand to a megabyte of fields.
     #[must_use]
     pub fn bytes(&self) -> usize {
         let query_bytes = self.query.as_ref().map_or(0, Bytes::len);
         self.path.len() + query_bytes + self.headers.bytes() + self.body.len()
     }
 
-    /// Whether it begins before its first message: a call whose client may say nothing for as long
-    /// as he likes, and is told meanwhile that his deadline has passed or that there is no leader.
+    /// Whether this is a bidirectional stream, which starts before its first message.
+    ///
+    /// Its client may stay idle indefinitely, and must still learn that its deadline has passed or
+    /// that there is no leader.
     #[must_use]
     pub fn is_conversation(&self) -> bool {
         const CONVERSATIONS: [&[u8]; 4] = [
@@ -216,16 +218,16 @@ impl Request {
     }
 }
 
-/// What is answered before any byte of a body, and the body.
+/// An HTTP response.
 #[derive(Debug)]
 pub struct Response {
     /// The status code.
     pub status: u16,
     /// Without content-length, transfer-encoding, date and connection: those are the connection's.
     pub headers: Vec<(&'static str, Bytes)>,
-    /// Further fields of the same kind that another server gave: a proxy passes them on.
+    /// Further header fields, which a proxy passes on from the upstream server.
     pub forwarded: Option<Box<Headers>>,
-    /// See there.
+    /// The body, or the way in which it will be produced.
     pub body: Body,
     /// Behind the body; HTTP/2 only. gRPC's status travels here.
     pub trailers: Vec<(&'static str, Bytes)>,
@@ -255,18 +257,17 @@ impl Response {
 /// The bytes of a response.
 #[derive(Debug)]
 pub enum Body {
-    /// All of them.
+    /// The complete body.
     Full(Bytes),
-    /// They are made as the connection drains.
+    /// A body that is encoded as the connection drains.
     Lazy(Box<dyn LazyBody>),
-    /// They come later, piece by piece: [`Protocol::data`], then [`Protocol::end`].
+    /// A body that is pushed later in pieces: [`Protocol::data`], then [`Protocol::end`].
     Stream,
-    /// The same, but a piece comes when there is room for it, and when there is one: see
-    /// [`Protocol::next_pull`].
+    /// A streamed body whose pieces are requested when there is room: see [`Protocol::next_pull`].
     Pulled,
-    /// Neither they nor their number are told, for nobody asked for them (HEAD).
+    /// Neither the body nor its length is sent (HEAD).
     Untold,
-    /// They come later, piece by piece, and there will be exactly so many.
+    /// A streamed body of exactly this length.
     Sized(u64),
 }
 
@@ -278,15 +279,14 @@ pub trait LazyBody: std::fmt::Debug {
     fn held_bytes(&self) -> usize {
         0
     }
-    /// Appends some bytes, about as many as `wanted`. False when nothing is left behind them.
+    /// Appends about `wanted` bytes. Returns false once the body is complete.
     fn fill(&mut self, out: &mut BytesMut, wanted: usize) -> bool;
 }
 
-/// Gives back what a buffer has taken beyond its content, if that is little now and was much: a
-/// connection may be idle for ever.
+/// Shrinks a large buffer that is now nearly empty, because its connection may stay idle indefinitely.
 pub(crate) fn give_back(buffer: &mut BytesMut) {
     const LITTLE_BYTES: usize = 8 << 10;
-    // Room at the front, where bytes were taken off, is found by reclaiming it.
+    // Unlike `capacity`, `try_reclaim` also sees the consumed space at the front.
     if buffer.len() <= LITTLE_BYTES && buffer.try_reclaim(2 * LITTLE_BYTES) {
         *buffer = BytesMut::from(&buffer[..]);
     }
@@ -299,30 +299,32 @@ pub struct Limits {
     pub head_bytes: usize,
     /// A request's body below `/v2/` (etcd's form limit).
     pub form_bytes: usize,
-    /// Any gRPC message: `--max-request-bytes` and etcd's overhead. Any other body may have half
-    /// as much again: it is JSON.
+    /// The largest gRPC message: `--max-request-bytes` plus etcd's overhead. A JSON body may be 1.5
+    /// times as large.
     pub message_bytes: usize,
-    /// Output that waits before the connection is read no further.
+    /// The amount of buffered output at which the connection is no longer read.
     pub output_bytes: usize,
-    /// HTTP/2's streams at once; announced, and refused beyond.
+    /// The maximum number of concurrent HTTP/2 streams. It is announced, and further streams are
+    /// refused.
     pub streams_max: u32,
-    /// Whether a client may go on as a WebSocket: not where requests are only handed on.
+    /// Whether a client may upgrade to a WebSocket. False where requests are only forwarded.
     pub sockets: bool,
     /// HTTP/2's pings.
     pub pings: Pings,
-    /// What a connection may hold at first: see [`Protocol::allow`].
+    /// The connection's initial buffer allowance, in bytes: see [`Protocol::allow`].
     pub room: usize,
 }
 
 /// When an HTTP/2 connection may ping and is pinged, as etcd configures gRPC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pings {
-    /// A client with streams pings no more often (`--grpc-keepalive-min-time`), and one without
-    /// hardly ever; zero lets everybody ping as he likes.
+    /// The minimum interval between pings of a client with open streams
+    /// (`--grpc-keepalive-min-time`). A client without streams must wait far longer. Zero disables
+    /// the check.
     pub interval_min: Duration,
     /// A client that is silent for so long is pinged (`--grpc-keepalive-interval`).
     pub silence_max: Duration,
-    /// It is gone if it does not answer by then (`--grpc-keepalive-timeout`).
+    /// The connection is closed if a ping is not acknowledged in this time (`--grpc-keepalive-timeout`).
     pub answer_time_max: Duration,
 }
 
@@ -369,7 +371,7 @@ impl Limits {
     }
 }
 
-/// Names a request on its connection: HTTP/2's stream id; HTTP/1.1 counts.
+/// Identifies a request on its connection: the stream ID in HTTP/2, a counter in HTTP/1.1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId(pub u32);
 
@@ -380,14 +382,14 @@ pub enum Event {
     Request(StreamId, Box<Request>),
     /// A further message of a gRPC call, without its prefix.
     Message(StreamId, Bytes),
-    /// A gRPC call's client has sent its last message. Not told of other requests.
+    /// The client has sent its last message. Reported only for gRPC calls.
     End(StreamId),
-    /// The client wants no answer any more: nothing may be said to this stream from now on.
+    /// The client has canceled the request. Nothing more may be sent on this stream.
     Cancelled(StreamId),
 }
 
 impl Event {
-    /// How long what is asked is.
+    /// The length of the request body or message.
     #[must_use]
     pub fn bytes(&self) -> usize {
         match self {
@@ -398,7 +400,7 @@ impl Event {
     }
 }
 
-/// How a connection stands: what a driver wants to know after anything that may have changed it.
+/// The state of a protocol, which its driver checks after anything that may have changed it.
 #[derive(Clone, Copy, Debug)]
 pub struct Standing {
     /// [`Protocol::is_full`]
@@ -423,15 +425,15 @@ pub struct Standing {
 /// A driver calls [`Self::receive`], then [`Self::next_event`] until there is none, answers some,
 /// and writes [`Self::output`]; after a write (and after answering) it calls [`Self::pump`].
 pub trait Protocol {
-    /// Bytes came in. Keeps what is not an event yet.
+    /// Takes received bytes, and buffers those that do not form an event yet.
     fn receive(&mut self, now: Now, bytes: &[u8]);
 
     /// Goes on with bytes that were too much work for one call of [`Self::receive`]. To be called
     /// once a turn while [`Self::has_event`] says so.
     fn read_on(&mut self, _now: Now) {}
 
-    /// The next thing that came in, if it is complete and may be begun: HTTP/1.1 gives one request
-    /// at a time and goes on when it is answered.
+    /// The next complete event that may be served. HTTP/1.1 yields a request only after the
+    /// previous one has its response.
     fn next_event(&mut self, now: Now) -> Option<Event>;
 
     /// Whether [`Self::next_event`] may give something before more bytes come.
@@ -440,19 +442,19 @@ pub trait Protocol {
     /// Answers a stream: once, and not after [`Event::Cancelled`].
     fn respond(&mut self, now: Now, stream: StreamId, response: Response);
 
-    /// A [`Body::Pulled`] that has room, and for about how many bytes. Others get their turn when
-    /// it was given some.
+    /// The next [`Body::Pulled`] that has room, and for about how many bytes. Once it has been
+    /// given data, the other streams come first.
     fn next_pull(&mut self) -> Option<(StreamId, usize)>;
 
-    /// The [`Body::Pulled`] that [`Self::next_pull`] has named has nothing to say now: it is not
-    /// named again until [`Self::wake`].
+    /// Suspends a [`Body::Pulled`] that has no data now. [`Self::next_pull`] skips it until
+    /// [`Self::wake`].
     fn sleep(&mut self, stream: StreamId);
 
-    /// A body that may sleep has something to say. A [`Body::Stream`] is pulled from now on.
+    /// Signals that a body has data again. A [`Body::Stream`] is pulled from now on.
     fn wake(&mut self, stream: StreamId);
 
-    /// Further messages of a gRPC call wait here, under its flow control, or go on. The call may
-    /// be given those that it has not refused.
+    /// Pauses or resumes the delivery of a gRPC call's messages. While it is paused, they are
+    /// buffered here under the stream's flow control.
     fn hold(&mut self, _stream: StreamId, _is_held: bool) {}
 
     /// The next pieces of a [`Body::Pulled`] are one message of exactly this length, unless the body
@@ -462,10 +464,10 @@ pub trait Protocol {
     /// More of a [`Body::Stream`] or [`Body::Pulled`]; goes out at once.
     fn data(&mut self, stream: StreamId, bytes: Bytes);
 
-    /// A body that came piece by piece is over; a [`Body::Sized`] one has had its bytes.
+    /// Ends a streamed body. A [`Body::Sized`] one must have been given all its bytes.
     fn end(&mut self, stream: StreamId, trailers: Vec<(&'static str, Bytes)>);
 
-    /// A body that comes piece by piece cannot be completed: its reader must not take it for whole.
+    /// Aborts a streamed body in a way that the client cannot mistake for its regular end.
     fn abort(&mut self, stream: StreamId);
 
     /// Makes more output where there is room: lazy bodies, data that waited for a window.
@@ -474,23 +476,24 @@ pub trait Protocol {
     /// What waits to be written; the driver takes written bytes off its front.
     fn output(&mut self) -> &mut BytesMut;
 
-    /// Bytes that wait for the reader of a [`Body::Stream`], output included: how far he is behind.
-    /// None for others, who are given what there is room for.
+    /// The unsent bytes of a [`Body::Stream`], including the connection's output. Zero for other
+    /// bodies, which are produced only when there is room.
     fn backlog(&self, stream: StreamId) -> usize;
 
-    /// What is held of requests that are not handed out, and of answers that are not sent.
+    /// The buffered bytes of requests that have not become events yet, and of unsent responses.
     fn held_bytes(&self) -> usize;
 
-    /// What requests hold that were handed out and whose answers have not begun.
+    /// The bytes of requests that are being served and whose responses have not begun.
     fn due_bytes(&self) -> usize;
 
-    /// When so much is held, no more of a request is asked for. What was asked for may still come.
+    /// Sets the buffer allowance. Once that much is buffered, the protocol invites no more request
+    /// data. Data that it has already invited may still arrive.
     fn allow(&mut self, now: Now, bytes: usize);
 
-    /// Whether a client waits because of what [`Self::allow`] has said.
+    /// Whether the client is blocked by the allowance from [`Self::allow`].
     fn wants_room(&self) -> bool;
 
-    /// All that changes, at once.
+    /// Returns the whole changing state in one call.
     fn standing(&mut self) -> Standing {
         Standing {
             is_full: self.is_full(),
@@ -503,21 +506,21 @@ pub trait Protocol {
         }
     }
 
-    /// Too much waits: read no further until it does not.
+    /// Whether so much is buffered that the connection must not be read.
     fn is_full(&self) -> bool;
 
     /// Nothing more will be read or answered: close once the output is written.
     fn is_done(&self) -> bool;
 
-    /// By when the peer must have gone on (a head begun but not ended, an unanswered ping); the
-    /// connection calls [`Self::expire`] then.
+    /// When the peer times out, for example with an incomplete request head or an unacknowledged
+    /// ping. The connection then calls [`Self::expire`].
     fn deadline(&self) -> Option<Instant>;
 
-    /// The deadline has passed: answers or pings, and may be done.
+    /// Handles the deadline: sends a response or a ping, and may end the connection.
     fn expire(&mut self, now: Now);
 
-    /// The peer will send no more, and may still read: every request that is whole is answered,
-    /// then it is done. Ask for events afterwards.
+    /// The peer will send no more, but may still read. Complete requests are served before the
+    /// connection ends, so the caller must poll for events afterwards.
     fn half_closed(&mut self);
 
     /// No more requests are taken; those begun are answered.

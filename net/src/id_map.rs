@@ -1,13 +1,13 @@
-//! A map by ids that are counted here, for what a request looks up again and again.
+//! A fast map for locally assigned sequential IDs, which each request looks up many times.
 //!
-//! The invariant: its order follows from what was inserted and removed, never from a hash.
+//! The invariant: the iteration order depends on the operations performed, never on hash values.
 
 use std::hash::{BuildHasherDefault, Hash, Hasher};
 use std::ops::{Deref, DerefMut};
 
 use indexmap::IndexMap;
 
-/// Values by their ids. Not for ids that strangers choose, who could make them collide.
+/// Values by ID. Not for IDs that clients choose, because they could provoke hash collisions.
 #[derive(Debug)]
 pub struct IdMap<K, V> {
     values: Values<K, V>,
@@ -49,7 +49,7 @@ impl<K, V> DerefMut for IdMap<K, V> {
     }
 }
 
-/// Spreads counted ids by one multiplication.
+/// Hashes sequential IDs with one multiplication.
 #[derive(Debug, Default)]
 pub struct IdHasher(u64);
 

@@ -1,13 +1,13 @@
-//! What a Quorra member *says*: its protocols, both APIs, and [`host::Host`], a whole etcd server
-//! without an operating system.
+//! The network layer of a Quorra member: its protocols, both APIs, and [`host::Host`], a whole etcd
+//! server without I/O.
 //!
 //! The one idea: a server is a function from bytes to bytes. A driver tells the host which bytes
 //! came in on which connection, what the disk answered and what time it is; the host says which
 //! bytes go out, which connections to open and what to write. Two drivers share it: `quorra`
 //! (mio, files, threads) and `quorra-sim` (virtual everything).
 //!
-//! The invariant is the core's: no clock, socket, file, thread, randomness or hash map's order,
-//! as far as anyone can observe.
+//! As in the core, no observable behaviour depends on a system clock, socket, file, thread, source
+//! of randomness or hash map order.
 
 pub mod api;
 pub mod arbitration;

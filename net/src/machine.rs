@@ -1,7 +1,8 @@
-//! The door of a machine: everything that can come in, and everything that can go out.
+//! The interface between a machine and its driver: all inputs and all actions.
 //!
-//! A machine is a server without an operating system: a member ([`Host`](crate::host::Host)) or a
-//! [`Proxy`](crate::proxy::Proxy). A driver is told what to do, does it, and says what has come of it.
+//! A machine is a server without I/O: a member ([`Host`](crate::host::Host)) or a
+//! [`Proxy`](crate::proxy::Proxy). Its driver performs the actions and reports their results as
+//! inputs.
 
 use std::fmt;
 
@@ -16,8 +17,8 @@ use crate::statistics::{Measured, SetAsideState};
 use crate::tls::{Expiry, Identity};
 use crate::trace::Span;
 
-/// Names a connection. Chosen by whoever opens it: even numbers by the driver for accepted
-/// ones, odd numbers by the host for those it asks for. Never reused.
+/// Identifies a connection, and is never reused. The driver assigns even numbers to accepted
+/// connections, and the machine assigns odd numbers to outgoing ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectionId(pub u64);
 
@@ -26,19 +27,19 @@ pub struct ConnectionId(pub u64);
 pub enum Listener {
     /// Clients of both APIs.
     Client,
-    /// Clients that speak gRPC, where the others have listeners of their own.
+    /// Only gRPC clients, because HTTP clients have listeners of their own.
     Rpc,
-    /// Those others (`--listen-client-http-urls`).
+    /// Only HTTP clients (`--listen-client-http-urls`).
     Http,
     /// Other members.
     Peer,
-    /// Whoever looks after members: nothing but `/metrics` and `/health`.
+    /// Monitoring systems: only metrics and health checks.
     Metrics,
 }
 
-/// What a driver drives.
+/// A server without I/O, which a driver runs.
 pub trait Machine {
-    /// Something happened.
+    /// Handles one input.
     fn input(&mut self, now: Now, input: Input<'_>);
 
     /// The next thing to do, in order.
@@ -54,14 +55,14 @@ pub trait Machine {
     fn written(&mut self, now: Now, connection: ConnectionId, bytes: usize);
 }
 
-/// What lies between a connection's plaintext and its wire.
+/// The transport security of a connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Security {
-    /// Nothing.
+    /// No TLS.
     #[default]
     Plain,
-    /// TLS, with the verified identity of a client that had to show one: only a listener with
-    /// `--client-cert-auth` (for peers `--peer-client-cert-auth`) tells any.
+    /// TLS, with the identity in the verified client certificate. Only a listener with
+    /// `--client-cert-auth` or `--peer-client-cert-auth` reports one.
     Tls(Option<Identity>),
 }
 
@@ -87,14 +88,14 @@ impl Security {
 pub enum Input<'a> {
     /// A connection was accepted.
     Accepted {
-        /// Even.
+        /// The new connection's ID, an even number.
         connection: ConnectionId,
         /// By which listener.
         listener: Listener,
-        /// Where from, for logs.
+        /// The remote address.
         remote: &'a str,
-        /// What protects it. TLS lies below the host: a connection is accepted when its handshake
-        /// is over, and what is received is plaintext.
+        /// Its transport security. The driver terminates TLS, so it reports a connection after the
+        /// handshake and passes on plaintext.
         security: Security,
     },
     /// A connection that [`Action::Connect`] asked for is open.
@@ -106,24 +107,24 @@ pub enum Input<'a> {
     /// The connection is gone, or could not be opened. After [`Action::Close`] only if it broke
     /// before its output was written.
     Closed(ConnectionId),
-    /// See the replica's door.
+    /// The lane's writes up to this ticket are durable. See `replica::Input::Durable`.
     Durable(Lane, Ticket),
-    /// See the replica's door.
+    /// A disk write has failed. See `replica::Input::Failed`.
     Failed(Lane, Ticket, DiskFailure),
-    /// See the replica's door.
+    /// The result of a disk read. See `replica::Input::Read`.
     Read(ReadId, Result<Bytes, DiskFailure>),
-    /// See the replica's door.
+    /// The result of a background job. See `replica::Input::Job`.
     Job(JobId, JobResult),
     /// What [`Action::Measure`] asked for.
     Measured(Box<Measured>),
-    /// How much memory the process takes, and may: told now and then where there is a limit.
+    /// The memory use of the process, reported periodically if there is a limit.
     Memory {
-        /// What is in use.
+        /// The resident memory.
         resident_bytes: u64,
-        /// Beyond it the member refuses to grow.
+        /// The limit, above which the member rejects writes that add data.
         bytes_max: u64,
     },
-    /// Which of its certificates ends first: told now and then where there are any.
+    /// The member's certificate that expires first, reported periodically if there is one.
     Expiry(Box<Expiry>),
     /// The states that repairs have set aside: sent whenever they change.
     SetAside(Vec<SetAsideState>),
@@ -131,7 +132,7 @@ pub enum Input<'a> {
     Tick,
     /// The turn has no more inputs. Ends every turn.
     Flush,
-    /// The operating system asks the member to go.
+    /// The member is asked to shut down gracefully.
     Stop,
 }
 
@@ -140,32 +141,32 @@ pub enum Input<'a> {
 pub enum Action {
     /// The connection has output: see [`Machine::output`].
     Write(ConnectionId),
-    /// Stop (or go on) reading from a connection: its requests wait already.
+    /// Pause (true) or resume (false) reading from a connection, for backpressure.
     Pause(ConnectionId, bool),
     /// Close it once its output is written (or at once, dropping the output).
     Close {
-        /// Which.
+        /// The connection to close.
         connection: ConnectionId,
         /// Whether what is left of the output is dropped.
         at_once: bool,
     },
     /// Open a connection to this URL (`http://host:port`); names are resolved anew each time.
     Connect(ConnectionId, String),
-    /// See the replica's door.
+    /// Perform these disk operations. See `replica::Effect::Disk`.
     Disk(Lane, Ticket, Vec<DiskOp>),
-    /// See the replica's door.
+    /// Read from the disk. See `replica::Effect::Read`.
     Read(ReadId, DiskRead),
-    /// See the replica's door.
+    /// Run a background job. See `replica::Effect::Job`.
     Job(JobId, Job),
-    /// Tell the operator.
+    /// Report a notice of the replica to the operator.
     Notice(Notice),
-    /// Tell the operator of the service manager: clients are served from now on.
+    /// Report to the operator and the service manager that the member now serves clients.
     Ready,
     /// Write a line to the log.
     Log(Level, String),
     /// Write a line with fields to the log.
     Event(LogEvent),
-    /// Write only lines to the log that matter as much as this, or more.
+    /// Set the minimum severity of log lines.
     LogLevel(Level),
     /// Measure what only the operating system knows, then answer [`Input::Measured`].
     Measure,
@@ -178,7 +179,7 @@ pub enum Action {
 /// A log line with fields that scripts can match.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogEvent {
-    /// How much it matters.
+    /// The severity.
     pub level: Level,
     /// What happened.
     pub message: String,
@@ -204,7 +205,7 @@ impl fmt::Display for LogEvent {
     }
 }
 
-/// How much a log line matters.
+/// The severity of a log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
     /// Something is broken.

@@ -1,4 +1,4 @@
-//! What a member's flags decide, as far as it speaks with others.
+//! The flags that affect a member's network layer.
 
 use quorra_core::identity::Incarnation;
 use quorra_core::limits;
@@ -6,15 +6,15 @@ use quorra_core::time::Duration;
 
 use crate::http::Pings;
 
-/// What a member is told at its start.
+/// A member's configuration at startup.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// `--name`
     pub name: String,
     /// `--advertise-client-urls`
     pub client_urls: Vec<String>,
-    /// An address other than loopback at which it takes clients without a certificate, whatever it
-    /// advertises.
+    /// A non-loopback address on which the member accepts clients without a certificate, whatever
+    /// URLs it advertises.
     pub exposed_at: Option<String>,
     /// `--enable-v2`
     pub v2: bool,
@@ -22,15 +22,14 @@ pub struct Options {
     pub discovery_service: bool,
     /// `--max-request-bytes`
     pub request_bytes_max: usize,
-    /// `--cors`; empty if it was not given: then pages of all sites may read, and those of other
-    /// sites may not change anything.
+    /// `--cors`. If it is empty, web pages of any origin may read, but cross-origin writes are refused.
     pub cors: Vec<String>,
     /// `--host-whitelist`; empty allows all.
     pub host_whitelist: Vec<String>,
     /// Which start of the data directory this is, as given to the replica.
     pub incarnation: Incarnation,
-    /// The most connections at once; what is opened beyond is closed. Leave some descriptors to
-    /// the disk.
+    /// The maximum number of connections; further ones are closed. It must leave some file
+    /// descriptors for the data directory.
     pub connections_max: usize,
     /// How the process was started, for `/debug/vars`.
     pub command_line: Vec<String>,
@@ -48,15 +47,15 @@ pub struct Options {
     pub quota_bytes: Option<u64>,
 }
 
-/// What the page at `/ui/` may do.
+/// What the dashboard at `/ui/` may do.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Ui {
-    /// There is none.
+    /// The dashboard is disabled.
     Off,
-    /// It shows.
+    /// The dashboard is read-only.
     #[default]
     Read,
-    /// It also changes keys and revokes leases, if its user may.
+    /// The dashboard can also change keys and revoke leases, within its user's permissions.
     Edit,
 }
 

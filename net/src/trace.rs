@@ -46,8 +46,8 @@ pub struct Tracer {
 }
 
 impl Tracer {
-    /// Samples so many of a million calls that bring no trace. Ids follow from `seed`, which must differ
-    /// between members and between starts.
+    /// Samples `sampling_rate` per million of the calls without a trace context. IDs are derived
+    /// from `seed`, which must differ between members and between starts.
     #[must_use]
     pub fn new(sampling_rate: u32, seed: u64) -> Self {
         Self { sampling_rate, random: Random::new(seed).into(), ended: RefCell::default() }
@@ -92,7 +92,7 @@ impl Tracer {
     }
 }
 
-/// What a client says of its own span.
+/// The client's span, from its `traceparent` header.
 struct Parent {
     trace_id: u128,
     span_id: u64,

@@ -1,4 +1,5 @@
-//! A driver's turn: who is served in which order, and for how long.
+//! One iteration of the event loop (a turn): which connections are served in which order, and for
+//! how long.
 //!
 //! ```text
 //! members' bytes, the disk's answers     a process that stood still must read the heartbeats that it
@@ -19,14 +20,14 @@ use quorra_core::time::{Duration, Instant, Now};
 use crate::machine::{ConnectionId, Input, Machine};
 use crate::statistics::Step;
 
-/// What all clients together may read in a turn.
+/// The most bytes that one turn reads from all clients together.
 const BYTES_MAX: usize = 1 << 20;
 /// How long clients may be read from in a turn.
 const TIME_MAX: Duration = Duration::from_millis(2);
 /// How long a turn with few other clients goes on with long responses. A write takes three turns.
 const BULK_TIME_MAX: Duration = Duration::from_micros(250);
 
-/// Connections on which something can be done. Whoever is in is not put in again.
+/// Connections that are ready for I/O. The driver must not add one that is already queued.
 #[derive(Debug, Default)]
 pub struct Ready {
     members: VecDeque<ConnectionId>,
@@ -35,7 +36,7 @@ pub struct Ready {
 }
 
 impl Ready {
-    /// One more, behind the others of its kind.
+    /// Appends a connection to the queue of members or of clients.
     pub fn add(&mut self, connection: ConnectionId, is_member: bool) {
         match is_member {
             true => self.members.push_back(connection),
@@ -55,43 +56,44 @@ impl Ready {
     }
 }
 
-/// What a driver does when its turn says so.
+/// The I/O operations that a turn needs from a driver.
 pub trait Driver {
-    /// Why it cannot go on.
+    /// A fatal error of the driver.
     type Error;
 
     /// What it drives.
     fn machine(&mut self) -> &mut impl Machine;
 
-    /// Where it puts connections on which something can be done.
+    /// The queues of connections that are ready for I/O.
     fn ready(&mut self) -> &mut Ready;
 
-    /// Writes what waits on a connection, and reads from it once: so many bytes.
+    /// Writes a connection's pending output, and reads from it once. Returns the number of bytes read.
     ///
     /// # Errors
     /// See [`Self::Error`].
     fn serve(&mut self, now: Now, connection: ConnectionId) -> Result<usize, Self::Error>;
 
-    /// Tells the machine what it had asked for: of the disk, of others, of connections.
+    /// Passes the results of disk operations, jobs and connection attempts to the machine.
     fn tell_answers(&mut self, now: Now);
 
-    /// Tells the machine who has come in.
+    /// Passes newly accepted connections to the machine.
     fn accept(&mut self, now: Now);
 
     /// Whether it is not yet that time.
     fn is_before(&mut self, time: Instant) -> bool;
 
-    /// This is done, for who measures it.
+    /// Marks the end of a step, for a driver that times the steps.
     fn done(&mut self, _step: Step) {}
 }
 
-/// Takes in what has come, up to the flush. What the machine wants done then is the driver's to do.
+/// Passes one turn's inputs to the machine, ending with the flush. The driver must then perform the
+/// machine's actions.
 ///
 /// # Errors
 /// The driver's.
 pub fn gather<D: Driver>(driver: &mut D, now: Now) -> Result<(), D::Error> {
-    // Asked first: what members and the disk bring is work for the flush, and no reason to look at every
-    // timer. One that they make due has the next turn come at once.
+    // Checked first: input from peers and the disk creates work for the flush, which is no reason
+    // to check every timer. If that input makes a timer due, the next turn starts at once.
     let is_due = driver.machine().deadline() <= now.monotonic;
     for _ in 0..driver.ready().members.len() {
         if let Some(id) = driver.ready().members.pop_front() {

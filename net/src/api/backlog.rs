@@ -1,7 +1,7 @@
-//! v2 events that wait for their watchers.
+//! Accounts for the v2 events that have not been sent to all their watchers yet.
 //!
-//! All who watch a key share one event, however far each has read it. So it counts once, for as long as
-//! anybody waits for it; and if that is too much, it is for those to go who have most left to read.
+//! The watchers of a key share one copy of an event, so it counts once, until the last of them has
+//! been sent it. If the total is too large, the connections with the most unread bytes are closed.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use super::kept_revisions::KeptRevisions;
 use super::retries::Retries;
 use crate::machine::ConnectionId;
 
-/// The events that wait for somebody.
+/// The events that have not been sent to all their watchers yet.
 #[derive(Debug, Default)]
 pub struct Backlog {
     ledger: Rc<RefCell<Ledger>>,
@@ -31,7 +31,7 @@ pub struct Backlog {
 struct Ledger {
     /// By their index.
     events: BTreeMap<u64, Event>,
-    /// How many bytes wait for each; never none.
+    /// The unread bytes of each connection. No entry is zero.
     connections: BTreeMap<ConnectionId, usize>,
     bytes: usize,
 }
@@ -51,8 +51,8 @@ pub(super) struct Share {
 }
 
 impl Backlog {
-    /// A watcher on that connection begins to wait for the event of an index, which takes so much: not
-    /// nothing.
+    /// Records that the event at `index` is queued for a watcher on `connection`. `bytes` must not
+    /// be zero.
     pub(super) fn share(&self, connection: ConnectionId, index: u64, bytes: usize) -> Share {
         let ledger = &mut *self.ledger.borrow_mut();
         let event = ledger.events.entry(index).or_insert_with(|| {
@@ -64,12 +64,13 @@ impl Backlog {
         Share { ledger: Rc::clone(&self.ledger), connection, index }
     }
 
-    /// What the events take that wait.
+    /// The total size of the queued events.
     pub(crate) fn bytes(&self) -> usize {
         self.ledger.borrow().bytes
     }
 
-    /// The connections for which something waits: who has most left to read first, and of equals the newest.
+    /// The connections with queued events, those with the most unread bytes first. Ties go to the
+    /// newest.
     pub(crate) fn laggards(&self) -> Vec<ConnectionId> {
         let mut all = Vec::from_iter(
             self.ledger.borrow().connections.iter().map(|(id, bytes)| (*bytes, *id)),
@@ -100,8 +101,8 @@ impl Drop for Share {
 mod tests {
     use super::*;
 
-    /// By the time of their waiting, whoever asked for many past events would have had all sent away who
-    /// were in the middle of one.
+    /// If waiting time decided, a client that requests many old events would evict all watchers
+    /// that are in the middle of one.
     #[test]
     fn who_has_most_left_to_read_goes_first() {
         let backlog = Backlog::default();

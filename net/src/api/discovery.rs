@@ -9,11 +9,10 @@
 //! | `/TOKEN/MEMBER` | GET, PUT, DELETE | one of them |
 //! | `/TOKEN/_config/size` | GET | how many members the cluster has |
 //!
-//! A token is 32 hex digits, and a directory of the v2 store below [`REGISTRY`]: all but `/new` is
-//! answered as `/v2/keys/_etcd/registry/TOKEN..` is, access control included. Unlike etcd's
-//! service this one takes no registration for a token that nobody made, and it has bounds on what
-//! strangers put into a token and into all of them together. Tokens never expire by themselves;
-//! an operator removes old ones below [`REGISTRY`].
+//! A token is 32 hex digits, and names a v2 directory below [`REGISTRY`]. Every path but `/new` is
+//! served like `/v2/keys/_etcd/registry/TOKEN..`, including access control. Unlike etcd's service,
+//! this one refuses registrations for unknown tokens, and limits the size of each token and of the
+//! registry. Tokens never expire; an operator deletes old ones below [`REGISTRY`].
 
 use std::num::IntErrorKind;
 
@@ -33,7 +32,7 @@ pub const REGISTRY: &str = "/_etcd/registry";
 /// The random bytes of a token; two hex digits for each.
 const SECRET_BYTES: usize = 16;
 const TOKEN_LENGTH: usize = 2 * SECRET_BYTES;
-/// How many members a cluster has if nobody says it.
+/// The cluster size if the request gives none.
 const SIZE_DEFAULT: usize = 3;
 
 /// Begins a request that is for this service; none if it is not.
@@ -99,7 +98,7 @@ impl<'a> Place<'a> {
     }
 }
 
-/// Only tokens that somebody made take registrations, and only so many.
+/// Refuses a registration if the token does not exist, or if the token or the registry is full.
 fn refuse_registration(request: &Request, place: &Place<'_>, view: View<'_>) -> Option<Response> {
     if !view.replica.has_joined() || view.replica.is_fenced() {
         return Some(plain_error(503, super::not_joined(view)));
@@ -160,7 +159,7 @@ fn new(request: &Request, view: View<'_>) -> Begun {
     (Outcome::Ask(Box::new(Question::Secret(SECRET_BYTES))), Some(Box::new(exchange)))
 }
 
-/// Who asks for a token is who makes its directory.
+/// The token's directory is created with the credentials of the client that requests the token.
 fn is_kept(name: &[u8]) -> bool {
     name.eq_ignore_ascii_case(b"authorization")
 }
@@ -183,8 +182,8 @@ fn size(text: &str) -> Result<usize, String> {
     })
 }
 
-/// What stands before `/TOKEN` in a token's URL: where the request found this member. A name that
-/// means another machine everywhere else gives way to `--advertise-client-urls`.
+/// The part of a token's URL before `/TOKEN`, from the request's `Host`. A loopback host is useless
+/// on other machines, so `--advertise-client-urls` replaces it.
 fn prefix(request: &Request, options: &Options) -> String {
     let advertised = options.client_urls.iter().find(|url| url.starts_with("http"));
     let host = request.headers.first("host").and_then(|host| str::from_utf8(host).ok());
@@ -226,7 +225,7 @@ impl NewToken {
         self.translate(outcome)
     }
 
-    /// What the store answers to the creation becomes what the service answers.
+    /// Converts the v2 response to the creation into the response of `/new`.
     fn translate(&self, outcome: Outcome) -> Outcome {
         let Outcome::Respond(response) = outcome else { return outcome };
         Outcome::Respond(match response.status {

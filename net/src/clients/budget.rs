@@ -1,14 +1,14 @@
-//! What all connections hold together, and who has to make room for the others.
+//! The memory budget that the buffers of all client connections share.
 //!
-//! The one idea: a connection may hold as much as is still free. One alone gets half of the budget,
-//! two get a third each, and however many there are, something is left for whoever comes next.
-//! Requests of usual size never notice.
+//! A connection may buffer as much as is still free. One alone gets half of the budget, two get a
+//! third each, and something is always left for the next one. Requests of usual size are not
+//! affected.
 //!
-//! Who needs more waits, and is asked for nothing meanwhile. The first of those who wait is the
-//! favourite: it may hold what its longest request needs, so that bodies which wait for each other
-//! are completed one after the other. Whoever holds much, hardly moves, and keeps others waiting is
-//! sent away. What a request holds that is being answered counts as well, but nobody is sent away
-//! for that: it is for us to move.
+//! A connection that needs more waits, and no more data is invited from it. The first waiting one
+//! becomes the favourite: it may buffer a request of the maximum size, so that partly received
+//! bodies complete one by one instead of deadlocking. A connection that buffers much and makes
+//! little progress while others wait is closed. Requests that are being served also count, but
+//! close no connection, because they wait for the server.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,22 +18,22 @@ use super::connection::Connection;
 use crate::http::Standing;
 use crate::machine::ConnectionId;
 
-/// Who holds less is never asked to go, and may always hold so much.
+/// A connection may always buffer this much, and is never closed for it.
 pub(super) const LITTLE_BYTES: usize = 16 << 10;
-/// What everybody may hold of a request, however many there are.
+/// The minimum allowance of a connection, however many there are.
 const ROOM_MIN: usize = 64 << 10;
-/// Whoever moves less than this part of what it holds is not moving.
+/// A connection makes progress when it has transferred its buffered size divided by this.
 const MOVES_PART: usize = 16;
-/// How long somebody who is not moving may keep others waiting.
+/// How long a connection that makes no progress may keep others waiting.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// The same, while more is held than there should be.
+/// Replaces `PATIENCE` while the budget is exceeded.
 const PATIENCE_BEYOND: Duration = Duration::from_millis(250);
-/// How often it is looked for them.
+/// How often the budget checks for connections that make no progress.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
-/// How many of those who wait are given room in one turn.
+/// How many waiting connections get a new allowance in one turn.
 const SERVED_PER_TURN: usize = 64;
 
-/// Who holds how much.
+/// Tracks how many bytes the connections buffer.
 ///
 /// # Invariants
 /// - `held_bytes` is what all connections hold, as far as they were counted, and `due_bytes` what
@@ -45,12 +45,12 @@ pub(crate) struct Budget {
     held_bytes: usize,
     due_bytes: usize,
     large: BTreeMap<ConnectionId, Holder>,
-    /// In the order of their asking. Some may have gone, or changed their mind.
+    /// Connections that wait for room, oldest first. Some may have closed, or no longer need it.
     waiting: VecDeque<ConnectionId>,
     favourite: Option<Favourite>,
-    /// Something was given back since those who wait were looked at.
+    /// Memory was freed since the waiting connections were last served.
     is_freed: bool,
-    /// The process has no memory to spare: nobody gets more than the least.
+    /// The process is short of memory, so all but the favourite get the minimum allowance.
     pub(crate) is_short: bool,
     next_look: Option<Instant>,
 }
@@ -60,7 +60,7 @@ struct Holder {
     bytes: usize,
     /// Bytes that came or went since `since`.
     moved: usize,
-    /// When it has last moved a part of what it holds.
+    /// When the connection last made progress: see `MOVES_PART`.
     since: Instant,
     waits: bool,
 }
@@ -68,15 +68,15 @@ struct Holder {
 #[derive(Clone, Copy, Debug)]
 struct Favourite {
     id: ConnectionId,
-    /// What it held when its turn came, and whether it has held more since.
+    /// What the connection buffered when it became the favourite, and whether that has grown since.
     held_bytes: usize,
     has_grown: bool,
     room: usize,
 }
 
 impl Favourite {
-    /// Notes that it holds so much now. Whether its turn is over: its longest request has come and gone.
-    /// Some of what it holds may stay as long as the connection does.
+    /// Records the buffered size, and returns whether the favourite's large request is finished.
+    /// The size need not return to zero: some bytes may stay as long as the connection does.
     fn is_over(&mut self, bytes: usize) -> bool {
         let at_rest = self.held_bytes.max(LITTLE_BYTES);
         self.has_grown |= bytes > at_rest;
@@ -85,7 +85,7 @@ impl Favourite {
 }
 
 impl Budget {
-    /// Nobody holds anything yet.
+    /// An unused budget of `bytes_max` bytes.
     pub(crate) fn new(bytes_max: usize) -> Self {
         Self {
             bytes_max,
@@ -162,7 +162,7 @@ impl Budget {
         }
     }
 
-    /// So many bytes came from a connection that holds much, or went to it.
+    /// Records that a connection with large buffers has received or sent `bytes`.
     pub(crate) fn moved(&mut self, now: Now, id: ConnectionId, bytes: usize) {
         let Some(holder) = self.large.get_mut(&id) else { return };
         holder.moved += bytes;
@@ -171,7 +171,7 @@ impl Budget {
         }
     }
 
-    /// A connection would take more if it had room.
+    /// Queues a connection that needs a larger allowance.
     fn wait(&mut self, id: ConnectionId) {
         self.waiting.push_back(id);
         if let Some(holder) = self.large.get_mut(&id) {
@@ -179,8 +179,8 @@ impl Budget {
         }
     }
 
-    /// Those whose turn it is to be given room, if there is news for them. The first becomes the
-    /// favourite, if there is none; one request is no longer than `longest`.
+    /// Dequeues the connections whose allowance may have grown. If there is no favourite, the first
+    /// one becomes it, with room for a request of `longest` bytes.
     pub(crate) fn next_served(&mut self, longest: usize) -> Vec<ConnectionId> {
         let has_favourite = self.favourite.is_some();
         let is_freed = std::mem::take(&mut self.is_freed);
@@ -197,7 +197,8 @@ impl Budget {
         served
     }
 
-    /// Gives room to one of those: from now on it has to move. False if it has gone.
+    /// Updates the allowance of a dequeued connection, which must make progress from now on.
+    /// Returns false if it has closed.
     pub(crate) fn serve<C>(
         &mut self,
         now: Now,
@@ -209,8 +210,8 @@ impl Budget {
             return false;
         };
         connection.waits = false;
-        // It may have changed its mind. And what it holds for good, however little, is no part of what
-        // its turn is for.
+        // The connection may no longer need room. What it buffers already is the baseline for
+        // detecting the end of its large request.
         let held_bytes = connection.held_bytes;
         self.favourite.take_if(|it| it.id == id && !connection.wants_room);
         if let Some(favourite) = self.favourite.as_mut().filter(|it| it.id == id) {
@@ -225,18 +226,19 @@ impl Budget {
         true
     }
 
-    /// Whether more is held than there should be: what is told to watchers asks for no room.
+    /// Whether the budget is exceeded. That can happen because watch events are buffered without an
+    /// allowance.
     pub(crate) fn is_exceeded(&self) -> bool {
         self.held_bytes > self.bytes_max
     }
 
-    /// Whether somebody who holds much is in the way.
+    /// Whether memory must be freed.
     pub(crate) fn is_wanted(&self) -> bool {
         !self.waiting.is_empty() || self.is_exceeded()
     }
 
-    /// Those who keep others waiting and do not move, the slowest first; `is_wanted` if somebody
-    /// waits for what they hold.
+    /// The connections with large buffers that make no progress, longest stalled first. Empty
+    /// unless their memory `is_wanted`.
     pub(crate) fn unmoving(&mut self, now: Now, is_wanted: bool) -> Vec<ConnectionId> {
         if !is_wanted {
             self.next_look = None;
@@ -247,7 +249,7 @@ impl Budget {
         }
         self.next_look = Some(now.monotonic + LOOK_INTERVAL);
         let patience = if self.is_exceeded() { PATIENCE_BEYOND } else { PATIENCE };
-        // Who waits for room cannot move, and is spared as long as that can be afforded.
+        // A connection that waits for room cannot make progress, so it is spared up to twice the budget.
         let spared = self.held_bytes <= 2 * self.bytes_max;
         let favourite = self.favourite.map(|favourite| favourite.id);
         let is_unmoving = |(id, holder): &(&ConnectionId, &Holder)| {
@@ -260,12 +262,12 @@ impl Budget {
         unmoving.into_iter().map(|(_, id)| id).collect()
     }
 
-    /// When it is looked for room again.
+    /// When the next check for stalled connections is due.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.next_look
     }
 
-    /// What all hold together, and what their requests hold that are being answered.
+    /// The total of buffered bytes, and the total size of the requests that are being served.
     pub(crate) fn bytes(&self) -> (usize, usize) {
         (self.held_bytes, self.due_bytes)
     }
@@ -286,7 +288,7 @@ mod tests {
         ids.iter().copied().map(ConnectionId).collect()
     }
 
-    /// Everybody takes what he gets.
+    /// Each connection buffers as much as it may.
     #[test]
     fn something_is_left_for_the_next_one() {
         let mut budget = Budget::new(128 * MIB);
@@ -351,8 +353,8 @@ mod tests {
         Connection::new(Listener::Client, "", Security::Plain, at(0))
     }
 
-    /// A favourite that held nothing and needed nothing any more kept its place as long as it stayed;
-    /// and who began to wait while it held little was taken for somebody who does not move.
+    /// A favourite that buffers nothing and needs no room must lose its place. A connection that
+    /// began to wait while it buffered little must not count as stalled.
     #[test]
     fn who_waits_is_known_whatever_he_holds() {
         let (mut idle, mut waiting) = (connection(), connection());
@@ -370,8 +372,8 @@ mod tests {
         assert_eq!(budget.room(second), 10 * MIB, "now it is the favourite");
     }
 
-    /// A client with an open watch wanted room for a large request, and gave that up before its turn
-    /// came, or just behind that. Its turn did not end, and all large requests of others waited.
+    /// A client with an open watch cancels a large request just before or after it becomes the
+    /// favourite. It must not block the large requests of others.
     #[test]
     fn a_turn_ends_when_nothing_is_wanted_any_more() {
         for is_late in [false, true] {
@@ -391,8 +393,8 @@ mod tests {
         }
     }
 
-    /// A connection with an open watch always holds a little: whoever had one kept his turn for as long as
-    /// he stayed, and all large requests of others waited.
+    /// A connection with an open watch always buffers a little. It must not stay the favourite for
+    /// that, and block the large requests of others.
     #[test]
     fn a_turn_ends_although_a_little_is_held_for_good() {
         let mut budget = Budget::new(10 * MIB);

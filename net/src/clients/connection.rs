@@ -1,5 +1,5 @@
-//! One client's connection: its protocol, once that is known, and the calls that wait on it.
-//! What a call is is up to the machine.
+//! One client connection: its protocol, once detected, and its open calls. The machine defines the
+//! type of a call.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,74 +13,74 @@ use crate::http::{Limits, Protocol, StreamId, give_back};
 use crate::machine::{ConnectionId, Listener, Security};
 use crate::{http1, http2, peer, websocket};
 
-/// How long a client may take nothing of what waits for it.
+/// How long a client may read none of its pending output before it is disconnected.
 const STALL_MAX: Duration = Duration::from_secs(60);
-/// How long whoever connects to a peer listener may take to say anything. Clients may take as long
-/// as they like: idle connections are theirs to keep.
+/// How long a new connection to a peer listener may take to send its first byte. Client connections
+/// may stay idle indefinitely.
 const PEER_SILENCE_MAX: Duration = Duration::from_secs(10);
 
-/// How a client begins that speaks TLS: with a handshake record (RFC 8446, 5.1).
+/// The first byte from a TLS client: the type of a handshake record (RFC 8446, 5.1).
 const TLS_RECORD: u8 = 22;
 
 /// An accepted connection that does not speak our peer protocol.
 #[derive(Debug)]
 pub(crate) struct Connection<C> {
     pub(crate) listener: Listener,
-    /// Where from.
+    /// The remote address.
     pub(crate) remote: Box<str>,
     pub(crate) security: Security,
     pub(crate) calls: BTreeMap<StreamId, C>,
     pub(crate) half_closed: bool,
     /// The driver was told to stop reading.
     pub(super) paused: bool,
-    /// It stands in the queue of those that have more to do.
+    /// It is in `Clients::ready`.
     pub(super) queued: bool,
-    /// It stands in the queue of those that have room for more of an answer.
+    /// It is in `Clients::pullable`.
     pub(crate) pullable: bool,
-    /// It stands in the list of those that have output.
+    /// It is in `Clients::writable`.
     pub(super) writable: bool,
     /// The driver was told to close it: only its output matters.
     pub(crate) closing: bool,
-    /// What it held when it was counted last.
+    /// Its buffered bytes, as the budget last counted them.
     pub(crate) held_bytes: usize,
-    /// What its requests held then that are being answered.
+    /// The size of its requests that are being served, as the budget last counted it.
     pub(crate) due_bytes: usize,
-    /// What its calls hold that stay, or grow.
+    /// The memory of its long-lived or growing calls, such as watches.
     pub(crate) calls_bytes: usize,
-    /// It stands in the queue of those that wait for room.
+    /// It is in the budget's queue of connections that wait for room.
     pub(super) waits: bool,
     /// It could use more room than it has.
     pub(super) wants_room: bool,
-    /// Passwords in a row that were wrong.
+    /// The number of consecutive failed logins.
     wrong_passwords: u32,
-    /// For when a timer is set.
+    /// The time of its entry in `Clients::timers`.
     pub(super) timer: Option<Instant>,
-    /// Who may open a WebSocket, until the protocol is known.
+    /// The origins that may open a WebSocket. Kept only until the protocol is detected.
     sites: Option<Arc<Sites>>,
     state: Spoken,
     opened: Instant,
-    /// When output was taken last, or began to wait; none while none waits.
+    /// When output was last written, or became pending. None while there is no output.
     taken: Option<Instant>,
 }
 
 #[derive(Debug)]
 enum Spoken {
-    /// The first bytes decide.
+    /// The protocol is not detected yet. Holds the bytes received so far.
     Sniffing(BytesMut),
     Http1(Box<http1::Connection>),
     Http2(Box<http2::Connection>),
     WebSocket(Box<websocket::Connection>),
 }
 
-/// What the first bytes have told.
+/// The result of protocol detection.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Sniffed {
     /// HTTP, or not known yet.
     Stays,
-    /// Another member: these bytes are the beginning.
+    /// The peer protocol, with the bytes received so far.
     Peer(BytesMut),
-    /// TLS, which is not spoken here: a line for the log. It is answered as HTTP that makes no
-    /// sense.
+    /// A TLS handshake on a plaintext listener, with a line for the log. It is treated as malformed
+    /// HTTP.
     Tls(String),
 }
 
@@ -116,17 +116,17 @@ impl<C> Connection<C> {
         Self { sites: Some(sites), ..self }
     }
 
-    /// Who waits when its client is asked for a password.
+    /// Identifies this connection in the queue of password checks.
     pub(crate) fn asker(&self, id: ConnectionId) -> Asker {
         Asker { connection: id.0, wrong: self.wrong_passwords }
     }
 
-    /// A password was right, or wrong.
+    /// Records the result of a password check.
     pub(crate) fn remember_login(&mut self, right: bool) {
         self.wrong_passwords = if right { 0 } else { self.wrong_passwords.saturating_add(1) };
     }
 
-    /// These bytes came in; so much may be held now.
+    /// Takes received bytes. `room` is the connection's current buffer allowance.
     pub(crate) fn receive(
         &mut self,
         now: Now,
@@ -157,7 +157,8 @@ impl<C> Connection<C> {
         let is_http2 = self.listener != Listener::Peer && seen.starts_with(http2::PREFACE);
         let (mut limits, secure) = (Limits { room, ..*limits }, self.security.is_secure());
         if secure && self.listener == Listener::Client {
-            // Behind TLS, etcd's port for everything leaves HTTP/2 to Go's general server.
+            // With TLS, etcd's combined port uses Go's general HTTP/2 server, which does not limit
+            // pings.
             limits.pings.interval_min = Duration::ZERO;
         }
         self.state = if is_http2 {
@@ -209,7 +210,7 @@ impl<C> Connection<C> {
         }
     }
 
-    /// That much of the output was taken; more is made where something waits for room.
+    /// Removes written bytes from the output, and refills it with data that waited for room.
     pub(crate) fn written(&mut self, now: Now, bytes: usize) {
         if let Some(protocol) = self.protocol() {
             let output = protocol.output();
@@ -220,7 +221,7 @@ impl<C> Connection<C> {
         self.taken = (!self.output().is_empty()).then_some(now.monotonic);
     }
 
-    /// There is output, perhaps since just now.
+    /// Starts the stall timeout for pending output, unless it is running.
     pub(crate) fn output_waits(&mut self, now: Now) {
         self.taken.get_or_insert(now.monotonic);
     }
@@ -237,7 +238,7 @@ impl<C> Connection<C> {
         Instant::earliest(&[stall, own])
     }
 
-    /// Whether its reader has taken nothing, or a member has said nothing, for too long.
+    /// Whether the client has read nothing, or a new peer connection has sent nothing, for too long.
     pub(crate) fn has_stalled(&self, now: Now) -> bool {
         let silent = matches!(self.state, Spoken::Sniffing(_))
             && self.listener == Listener::Peer
@@ -287,7 +288,7 @@ mod tests {
         let (sniffed, _) = sniff(Listener::Peer, &peer::MAGIC);
         assert_eq!(sniffed, Sniffed::Peer(BytesMut::from(&peer::MAGIC[..1])));
     }
-    /// Whoever had once read a large value kept a buffer of that size for as long as he stayed.
+    /// An idle connection must not keep a buffer as large as its largest response.
     #[test]
     fn a_long_answer_leaves_no_buffer_behind() {
         let now = Now::default();

@@ -1,8 +1,8 @@
 //! The life of a client's connection, from its first byte to its end: the same on a member and on a
 //! proxy.
 //!
-//! A machine keeps its [`Clients`] and says what an event means to it ([`Server`]). When a connection
-//! is read, paused, named to the driver, timed out and closed is decided here.
+//! A machine owns its [`Clients`] and handles their events ([`Server`]). This module decides when a
+//! connection is read, paused, reported as writable, timed out and closed.
 //!
 //! # Invariants
 //! - A connection stands in each queue at most once, and has at most one timer.
@@ -25,14 +25,15 @@ use crate::machine::{Action, ConnectionId, Level};
 
 /// How many events of one connection a turn takes.
 const EVENTS_PER_TURN: usize = 64;
-/// And how much work, in bytes of what is asked: a short transaction may be a hundred operations.
+/// How much work one connection may cause in a turn, in request bytes. Counting events is not
+/// enough, because one transaction may have a hundred operations.
 const WORK_PER_TURN: usize = 64 << 10;
-/// For how many bytes an event counts beside its own.
+/// The fixed cost of an event, added to its length.
 const EVENT_WORK: usize = 256;
-/// How much of what earlier turns have left over a turn works off: of a thousand
-/// connections that ask for much at once each has its turn, but not in the same one.
+/// How much work left over from earlier turns one turn does. This spreads a burst from many
+/// connections over several turns.
 const LEFT_OVER_WORK_MAX: usize = 256 << 10;
-/// For how much each of them counts at least.
+/// The fixed cost of resuming one such connection.
 const LEFT_OVER_WORK_MIN: usize = 2 << 10;
 
 /// All connections of clients; `C` is what the machine keeps of a call.
@@ -41,13 +42,13 @@ pub(crate) struct Clients<C> {
     pub(crate) connections: IdMap<ConnectionId, Connection<C>>,
     pub(crate) limits: Limits,
     pub(crate) budget: Budget,
-    /// Those that have more to do than a turn allowed, or may go on with what they hold.
+    /// Connections with unprocessed events or input.
     ready: VecDeque<ConnectionId>,
-    /// Those that have room for more of an answer.
+    /// Connections with room for more of a pulled response.
     pub(crate) pullable: VecDeque<ConnectionId>,
-    /// Those that have output since they were last named to the driver.
+    /// Connections with output that has not been reported to the driver.
     writable: Vec<ConnectionId>,
-    /// The one whose events are being taken: it is looked after once they are.
+    /// The connection whose events `advance` is processing. It is settled once, afterwards.
     pub(crate) advancing: Option<ConnectionId>,
     pub(crate) timers: BTreeSet<(Instant, ConnectionId)>,
 }
@@ -71,12 +72,13 @@ impl<C> Clients<C> {
         self.connections.insert(id, connection);
     }
 
-    /// Up to how much a connection is filled without being pulled. The rest of its limit is for the last piece.
+    /// Up to what buffer size data may be pushed to a connection. The rest of the output limit is
+    /// left for the last piece.
     pub(crate) fn pushed_bytes_max(&self) -> usize {
         if self.budget.is_exceeded() { LITTLE_BYTES } else { self.limits.output_bytes / 4 * 3 }
     }
 
-    /// Bytes came in; [`Server::advance`] is due. None if they are no client's.
+    /// Takes received bytes; [`Server::advance`] must follow. None if this is not a client connection.
     pub(crate) fn receive(&mut self, now: Now, id: ConnectionId, bytes: &[u8]) -> Option<Sniffed> {
         let connection = self.connections.get_mut(&id)?;
         if connection.closing {
@@ -88,8 +90,7 @@ impl<C> Clients<C> {
         Some(connection.receive(now, &self.limits, self.budget.room(id), bytes))
     }
 
-    /// Has a connection that holds more events looked at again, in this turn's flush or in the
-    /// next turn.
+    /// Queues a connection that has more events, for this turn's flush or the next turn.
     pub(crate) fn enqueue(&mut self, id: ConnectionId) {
         if let Some(connection) = self.connections.get_mut(&id)
             && !connection.queued
@@ -101,7 +102,7 @@ impl<C> Clients<C> {
         }
     }
 
-    /// Names the connections that have output to the driver.
+    /// Emits `Action::Write` for each connection with new output.
     pub(crate) fn name_writable(&mut self, actions: &mut VecDeque<Action>) {
         for id in self.writable.drain(..) {
             if let Some(connection) = self.connections.get_mut(&id) {
@@ -116,31 +117,31 @@ impl<C> Clients<C> {
         !self.ready.is_empty() || !self.pullable.is_empty()
     }
 
-    /// When it is due otherwise, if ever.
+    /// The earliest timer of the connections and the budget.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         Instant::earliest(&[self.timers.first().map(|(at, _)| *at), self.budget.deadline()])
     }
 }
 
-/// A machine that has clients. It says the first three things; the others follow.
+/// A machine that serves clients. It implements `parts`, `serve` and `abandon`; the rest is provided.
 pub(crate) trait Server {
-    /// What it keeps of a call.
+    /// The state of an open call.
     type Call;
 
-    /// Its clients, and what it has to tell its driver.
+    /// The machine's clients, and its queue of actions for the driver.
     fn parts(&mut self) -> (&mut Clients<Self::Call>, &mut VecDeque<Action>);
 
-    /// Acts on an event. How much work that was, beside the event's own bytes.
+    /// Handles an event. Returns the work that this took, in addition to the event's own length.
     fn serve(&mut self, now: Now, id: ConnectionId, event: Event) -> usize;
 
-    /// Ends a call that nobody will hear, and takes it from its connection.
+    /// Ends a call whose response cannot be delivered, and removes it from its connection.
     fn abandon(&mut self, now: Now, id: ConnectionId, stream: StreamId);
 
     fn connection(&mut self, id: ConnectionId) -> Option<&mut Connection<Self::Call>> {
         self.parts().0.connections.get_mut(&id)
     }
 
-    /// Takes what a connection has: as many events as a turn allows it. How much work they were.
+    /// Processes a connection's events, up to the limits of one turn. Returns the work done.
     fn advance(&mut self, now: Now, id: ConnectionId) -> usize {
         let (mut events, mut work) = (0, 0);
         self.parts().0.advancing = Some(id);
@@ -151,7 +152,7 @@ pub(crate) trait Server {
             }
             let open = self.connection(id).filter(|connection| !connection.closing);
             let Some(protocol) = open.and_then(Connection::protocol) else { break None };
-            // What was read may have made no event, and nobody else would have it read on.
+            // Unparsed input may remain although there is no event. Nothing else would requeue it.
             let Some(event) = protocol.next_event(now) else { break Some(protocol.has_event()) };
             events += 1;
             work += EVENT_WORK + event.bytes() + self.serve(now, id, event);
@@ -183,14 +184,15 @@ pub(crate) trait Server {
         }
     }
 
-    /// [`Self::settle`], after something that may have made way for a request that waited.
+    /// Like [`Self::settle`], but also queues the connection, because a waiting request may be
+    /// unblocked.
     fn look_after(&mut self, now: Now, id: ConnectionId) {
         self.parts().0.enqueue(id);
         self.settle(now, id);
     }
 
-    /// After anything that may have changed a connection: names its output to the driver, pauses
-    /// it, closes it, sets its timer.
+    /// Must follow any change of a connection. As needed, it marks the connection as writable,
+    /// pauses or closes it, sets its timer and updates the budget.
     fn settle(&mut self, now: Now, id: ConnectionId) {
         let (clients, actions) = self.parts();
         let Some(connection) = clients.connections.get_mut(&id) else { return };
@@ -216,7 +218,7 @@ pub(crate) trait Server {
         clients.budget.weigh(now, id, connection, &standing);
     }
 
-    /// The driver has taken so much of the output. False if it is no client's.
+    /// The driver has written `bytes` of the output. Returns false if this is not a client connection.
     fn on_written(&mut self, now: Now, id: ConnectionId, bytes: usize) -> bool {
         let (clients, _) = self.parts();
         let Some(connection) = clients.connections.get_mut(&id) else { return false };
@@ -236,7 +238,8 @@ pub(crate) trait Server {
         true
     }
 
-    /// A client sends no more. It still gets its answers, unless that means that it `has_left`.
+    /// Handles a half-close. The client still gets its responses, unless the caller concludes that
+    /// it `has_left`.
     fn on_input_ended(&mut self, now: Now, id: ConnectionId, has_left: bool) {
         let Some(connection) = self.connection(id) else { return };
         connection.half_closed = true;
@@ -270,8 +273,8 @@ pub(crate) trait Server {
         }
     }
 
-    /// Gives room to those who wait for it, and takes it from those who keep it from them, or from a
-    /// machine that `is_starved` itself.
+    /// Gives room to waiting connections. Closes stalled ones if other connections need their
+    /// memory, or if the machine itself `is_starved`.
     fn make_room(&mut self, now: Now, is_starved: bool) {
         let (clients, _) = self.parts();
         for id in clients.budget.next_served(clients.limits.longest_body()) {

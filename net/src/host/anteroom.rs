@@ -1,8 +1,8 @@
-//! Who has come to the peer listener and has not shown who it is.
+//! Limits the connections to the peer listener that have not authenticated yet.
 //!
-//! There are so many places. Who comes when all are taken gets one: the oldest caller leaves, of the
-//! address that has the most. A member is through with its greeting in a moment, so that it gets in
-//! beside any number of callers that say nothing, or say it slowly.
+//! When all slots are taken, a new connection evicts the oldest one of the address that has the
+//! most. A member completes its handshake quickly, so it gets in despite any number of idle or slow
+//! connections.
 
 use std::collections::BTreeMap;
 
@@ -11,18 +11,18 @@ use quorra_core::time::Now;
 use super::{ConnectionId, Host, Listener, PEER_CONNECTIONS_RESERVED};
 use crate::clients::Server;
 
-/// Connections above which no client is let in while the process has no memory to spare. Below it
-/// they are: somebody has to delete something.
+/// The connection limit while memory is short. It is not zero, because a client must be able to
+/// connect and delete keys.
 const CONNECTIONS_WHEN_SHORT: usize = 1_000;
-/// Half of what is reserved for peers: the rest is for members that are through.
+/// Half of the connections reserved for peers. The rest is for authenticated members.
 const PLACES: usize = PEER_CONNECTIONS_RESERVED / 2;
 
-/// See the module.
+/// The unauthenticated connections, each with its remote IP address.
 #[derive(Debug, Default)]
 pub(super) struct Anteroom(BTreeMap<ConnectionId, Box<str>>);
 
 impl Anteroom {
-    /// Somebody came. Who must leave for it.
+    /// Adds a connection, and returns the one to evict, if any.
     fn enter(&mut self, connection: ConnectionId, remote: &str) -> Option<ConnectionId> {
         let address = remote.rsplit_once(':').map_or(remote, |(address, _)| address);
         self.0.insert(connection, address.into());
@@ -94,8 +94,7 @@ impl Host {
 mod tests {
     use super::*;
 
-    /// 70 connections that said nothing, or one byte every other second, held every place for
-    /// callers: members that had restarted were turned away for as long as that went on.
+    /// Idle or slow connections must not occupy every slot and lock out a restarted member.
     #[test]
     fn who_comes_gets_a_place_from_the_address_that_has_the_most() {
         let mut anteroom = Anteroom::default();

@@ -1,4 +1,4 @@
-//! Requests on their way: from a connection's events to the replica, and back as answers.
+//! Passes requests from a connection's events to the replica, and its replies back as responses.
 
 use std::collections::VecDeque;
 
@@ -17,19 +17,19 @@ use crate::api::{Errand, Outcome, View};
 use crate::clients::{Clients, Connection, Server};
 use crate::http::{Body, Event, Request, StreamId};
 
-/// For how many bytes a key counts that a read has looked at.
+/// The work that each visited key counts as, in request bytes.
 const KEY_WORK: usize = 64;
-/// How many calls are told in a turn that their time is up: a hundred thousand may have chosen one moment.
+/// How many call deadlines one turn handles. A hundred thousand calls may expire at the same moment.
 const EXPIRED_PER_TURN: usize = 1_000;
-/// How much of all answers that are made as they are taken is made in a turn.
+/// How many bytes of pulled responses one turn produces in total.
 const PULLED_BYTES_PER_TURN: usize = 512 << 10;
-/// What asking for a piece counts at least, if there is more: it may be small because it has cost a
-/// look at much that is not told.
+/// The minimum cost of a pull that leaves more to send. A small piece may have needed a scan of
+/// much data that was filtered out.
 const PULL_BYTES_MIN: usize = 16 << 10;
-/// The same for whoever has said all that there is.
+/// The minimum cost of a pull after which the call has nothing more to send.
 const LAST_PULL_BYTES_MIN: usize = 1 << 10;
 
-/// How long a read may wait for the leader's confirmation before that is worth a number (etcd).
+/// A read that waits this long for the leader's confirmation counts as slow in the metrics, as in etcd.
 pub(super) const SLOW_READ: Duration = Duration::from_millis(500);
 
 impl Server for Host {
@@ -53,7 +53,7 @@ impl Server for Host {
 }
 
 impl Host {
-    /// Keys that were visited until now, for whatever was asked.
+    /// The total number of keys that requests have visited.
     fn visited(&self) -> u64 {
         self.replica.state().v3().visited() + self.statistics.requests.looked.get()
     }
@@ -104,7 +104,8 @@ impl Host {
         if let (Some((record, _)), Some(keys)) = (&mut audited, &browsed) {
             record.add(Operation::Browse(keys), None);
         }
-        // Not `/raft/probing`: by that a newcomer of ours finds out whom it is about to join.
+        // Not `/raft/probing`: a new Quorra member uses that to probe the cluster that it is about
+        // to join.
         let is_etcd =
             connection.listener == Listener::Peer && request.path.starts_with(b"/raft/stream/");
         if let Some(call) = call {
@@ -147,7 +148,7 @@ impl Host {
         self.carry_out(now, id, stream, outcome);
     }
 
-    /// Tells a call something, and carries out what follows.
+    /// Invokes a handler of a call, updates the accounting, and carries out the outcome.
     pub(super) fn tell(
         &mut self,
         now: Now,
@@ -250,7 +251,7 @@ impl Host {
         }
     }
 
-    /// Closes the connection of somebody who has not taken what he heard before.
+    /// Closes the connection of a watcher that does not read its events.
     pub(super) fn give_up_watcher(&mut self, now: Now, id: ConnectionId) {
         let line =
             "closed the connection of a slow watcher that did not read its events".to_owned();
@@ -312,7 +313,7 @@ impl Host {
             Some(Owner::Call(id, stream)) => self.on_call_reply(now, request, id, stream, reply),
             Some(Owner::Identify) => self.on_identified(now, request, &reply),
             Some(Owner::Left) => self.on_left_reply(now, request, reply),
-            // It was cancelled on its way; what it has opened all the same is closed again.
+            // The request was canceled in flight. Close the watch or listing that it has opened anyway.
             None if reply.outcome.as_ref().is_ok_and(Response::is_open) => {
                 self.step(now, replica::Input::Cancel(request));
             }
@@ -350,7 +351,7 @@ impl Host {
             traffic::count_login(&self.statistics.top, request, user);
         }
         let number = question.number;
-        // What cannot be added to a watch leaves it as it is.
+        // A failure to add a watch leaves the stream's existing watches open.
         let stays = reply.outcome.as_ref().map_or(question.is_watch, Response::is_open);
         question.is_watch = stays && !matches!(reply.outcome, Ok(Response::V2Listing(_)));
         if question.is_watch && connection.half_closed {
@@ -358,7 +359,7 @@ impl Host {
         }
         let (is_watch, reads_since) = (question.is_watch, question.reads_since);
         match (reads_since, reply.outcome.is_err()) {
-            // What is refused was never proposed.
+            // A request that was merely refused was never proposed, so it is no failed proposal.
             (None, true) => {
                 let is_lost = reply.outcome.as_ref().is_err_and(|failure| failure.is_of_cluster());
                 self.statistics.proposals_failed += u64::from(is_lost);
@@ -376,7 +377,7 @@ impl Host {
             self.owners.swap_remove(&request);
         }
         let may_move_deadline = call.account.is_http_api && call.call.watches().is_some();
-        // It may wait for ever from now on, answered or not.
+        // From now on the call may wait indefinitely, whether or not its response has begun.
         if is_watch {
             self.keep_call(id, stream);
         }
@@ -384,7 +385,7 @@ impl Host {
         if may_move_deadline {
             self.update_deadline(id, stream);
         }
-        // A request behind it may go on now, and its answer joins this turn's batch.
+        // A pipelined request may proceed now, and its response joins this turn's batch.
         if self.clients.advancing != Some(id) {
             self.look_after(now, id);
         }
@@ -400,8 +401,8 @@ impl Host {
         self.call_deadlines.extend(call.deadline.map(|at| (at, id, stream)));
     }
 
-    /// Has answers made where there is room for them: a piece for each connection in turn, until
-    /// the turn's budget is spent.
+    /// Pulls response data for connections that have room, one piece each in round robin, until the
+    /// turn's budget is spent.
     pub(super) fn pull_answers(&mut self, now: Now) {
         let mut bytes = 0;
         while bytes < PULLED_BYTES_PER_TURN
@@ -412,7 +413,7 @@ impl Host {
         }
     }
 
-    /// Asks for one piece; for how many bytes it counts.
+    /// Pulls one piece, and returns its cost in bytes.
     fn pull_answer(&mut self, now: Now, id: ConnectionId) -> usize {
         let Some(connection) = self.clients.connections.get_mut(&id) else { return 0 };
         connection.pullable = false;
@@ -446,7 +447,7 @@ impl Host {
         bytes
     }
 
-    /// Tells the calls whose time is up.
+    /// Notifies the calls whose deadline has passed.
     pub(super) fn expire_calls(&mut self, now: Now) {
         for _ in 0..EXPIRED_PER_TURN {
             let due = self.call_deadlines.first().copied().filter(|(at, ..)| *at <= now.monotonic);

@@ -1,4 +1,4 @@
-//! What holds between a host's parts, whatever came in.
+//! Checks the invariants that span the parts of a host.
 
 use super::waiting::Waiting;
 use super::{Host, Owner};

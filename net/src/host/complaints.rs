@@ -1,5 +1,5 @@
-//! Lines about those who may come as often as they like: they must not fill the log. The first few
-//! of a while are told, the others are counted.
+//! Rate-limits log lines that clients or peers can trigger at will. The first few of a topic in
+//! each window are logged, and the rest are counted.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +7,12 @@ use quorra_core::time::{Duration, Instant, Now};
 
 use super::{Host, Level};
 
-/// Lines about one thing are counted for so long.
+/// The length of a window.
 const WHILE: Duration = Duration::from_secs(10);
-/// So many of them are told.
+/// The most lines logged per topic and window.
 const LINES_MAX: u64 = 5;
 
-/// What was said about each thing.
+/// The current window of each topic.
 #[derive(Debug, Default)]
 pub(super) struct Complaints(BTreeMap<&'static str, Tally>);
 
@@ -23,14 +23,14 @@ struct Tally {
 }
 
 impl Complaints {
-    /// Whether one more line about this is told.
+    /// Counts a line, and returns whether it may be logged.
     pub(super) fn tells(&mut self, now: Instant, about: &'static str) -> bool {
         let told = self.0.entry(about).or_insert(Tally { since: now, lines: 0 });
         told.lines += 1;
         told.lines <= LINES_MAX
     }
 
-    /// What was counted and not told, once its time is over.
+    /// Removes one expired window and returns its summary, which is empty if no line was suppressed.
     fn summary(&mut self, now: Instant) -> Option<String> {
         let is_over = |told: &Tally| told.since + WHILE <= now;
         let about = self.0.iter().find(|(_, told)| is_over(told)).map(|(about, _)| *about)?;
@@ -43,14 +43,14 @@ impl Complaints {
 }
 
 impl Host {
-    /// A line for the log about one of many things of a kind.
+    /// Logs a warning, subject to the rate limit of the topic `about`.
     pub(super) fn complain(&mut self, now: Now, about: &'static str, line: String) {
         if self.complaints.tells(now.monotonic, about) {
             self.log(Level::Warn, line);
         }
     }
 
-    /// Tells how many lines were left out.
+    /// Logs how many lines were suppressed.
     pub(super) fn sum_up_complaints(&mut self, now: Now) {
         while let Some(summary) = self.complaints.summary(now.monotonic) {
             if !summary.is_empty() {

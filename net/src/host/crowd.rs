@@ -1,10 +1,11 @@
-//! Calls that wait for something to happen, and who has to go when they are too many.
+//! Limits the memory of long-lived calls, such as watches.
 //!
-//! A watch may wait for ever, and nobody can ask it to move (see `budget`). So such calls have a bound
-//! of their own, in bytes, for all clients together. When it is reached, connections go whose watches
-//! hold more than half of an equal share, those that came last first. So whoever has few finds room at
-//! any time, and whoever has many keeps them when a greedy client comes. Of a v2 event, which watchers
-//! share, only its place in a queue counts here: the rest does in the [`Backlog`](crate::api::Backlog).
+//! A watch may be idle indefinitely, so the progress rule of `budget` cannot apply. Such calls have
+//! their own limit in bytes, for all clients together. When it is exceeded, connections that hold
+//! more than half of an equal share are closed, newest first. So a client with few watches always
+//! finds room, and an established client with many keeps them when a greedy one arrives. Watchers
+//! share a v2 event, so only its queue slot counts here. The event itself counts in the
+//! [`Backlog`](crate::api::Backlog).
 
 use quorra_core::limits::{BACKLOG_BYTES_MAX, OPEN_CALLS_BYTES_MAX};
 use quorra_core::time::Now;
@@ -14,20 +15,20 @@ use super::{ConnectionId, Host, Level};
 use crate::clients::Server;
 use crate::http::StreamId;
 
-/// What such a call takes beside its path: here, in its connection and in the store.
+/// The memory of a long-lived call in the host, its connection and the store, without its path.
 pub(super) const CALL_BYTES: usize = 1 << 10;
-/// What is to be free again when somebody had to go.
+/// How far below the limit closing connections brings the total.
 const FREED_BYTES: usize = OPEN_CALLS_BYTES_MAX / 16;
 
 impl Waiting {
-    /// For how much it counts now.
+    /// The bytes that the call counts against the limit.
     pub(super) fn weight(&self) -> usize {
         self.call.held_bytes() + if self.stays { self.bytes } else { 0 }
     }
 
-    /// Counts what it holds now in the sums of its connection and of all. What has grown counts whether
-    /// or not its client has taken any of the answer: who takes nothing can make a stream of watches as
-    /// large as anybody.
+    /// Updates the call's weight in the totals of its connection and of the host. Growth counts
+    /// even if the client has read nothing, because such a client can still add watches to its
+    /// stream.
     pub(super) fn weigh(&mut self, sums: [&mut usize; 2]) {
         let after = self.weight();
         let before = std::mem::replace(&mut self.counted_bytes, after);
@@ -38,7 +39,7 @@ impl Waiting {
 }
 
 impl Host {
-    /// A call goes on when something happens. May be said again.
+    /// Marks a call as long-lived. Idempotent.
     pub(super) fn keep_call(&mut self, id: ConnectionId, stream: StreamId) {
         let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         let Some(call) = connection.calls.get_mut(&stream).filter(|call| !call.stays) else {
@@ -48,7 +49,7 @@ impl Host {
         call.weigh([&mut connection.calls_bytes, &mut self.calls_bytes]);
     }
 
-    /// Sends those away who do not take their events, if too many of these wait.
+    /// Drops slow watchers if their unsent events take too much memory.
     pub(super) fn limit_backlog(&mut self, now: Now) {
         let store = self.replica.state().v3();
         let (revisions, is_short) =
@@ -71,7 +72,7 @@ impl Host {
         }
     }
 
-    /// Sends greedy clients away if such calls hold too much.
+    /// Closes connections with many or large long-lived calls if the limit is exceeded.
     pub(super) fn limit_calls(&mut self, now: Now) {
         if self.calls_bytes <= OPEN_CALLS_BYTES_MAX {
             return;

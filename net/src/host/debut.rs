@@ -1,10 +1,11 @@
-//! A new member's first answers, which wait until its start is complete.
+//! Holds back a member's first responses until its startup is complete.
 //!
-//! etcd serves nobody before it is published and its cluster has a version, so scripts take the first
-//! read or write that succeeds, or `/health`, for a sign of both. A member here serves at once, leader or not.
-//! But once there is a leader both are one write away: so from then on such a reply waits for them.
+//! etcd serves no client before the member is published and the cluster has a version. Scripts
+//! therefore take the first successful read, write or `/health` as proof of both. A Quorra member
+//! serves at once, even without a leader. But once there is a leader, both are only one write away,
+//! so successful replies wait for them.
 //!
-//! The invariant: replies wait at most once after each start, for a second at most, in their order.
+//! The invariant: replies are held at most once per start, for at most a second, and keep their order.
 
 use quorra_core::replica::{Replica, Reply, RequestId};
 use quorra_core::time::{Duration, Instant, Now};
@@ -12,15 +13,15 @@ use quorra_core::time::{Duration, Instant, Now};
 use super::Host;
 
 const PATIENCE: Duration = Duration::from_secs(1);
-/// When so many replies wait, the patience is over: they count in no budget.
+/// The wait ends early at this many held replies, because no memory budget covers them.
 const REPLIES_MAX: usize = 256;
 
-/// How far the start is.
+/// Whether replies are being held.
 #[derive(Debug)]
 pub(super) enum Debut {
     /// Nothing has succeeded under a leader yet.
     Ahead,
-    /// Something has, and nobody knows.
+    /// Requests have succeeded, and their replies are held.
     Waiting { until: Instant, replies: Vec<(RequestId, Reply)> },
     /// Replies go out as they come.
     Over,
@@ -55,7 +56,8 @@ impl Host {
         self.end_debut_if_due(now);
     }
 
-    /// Hands on what waits, if the start is complete, has taken too long, or is broken off.
+    /// Releases the held replies if the startup is complete, a limit is reached, or the member
+    /// shuts down.
     pub(super) fn end_debut_if_due(&mut self, now: Now) {
         let is_impatient = match &self.debut {
             Debut::Ahead => false,

@@ -1,8 +1,8 @@
-//! How a member goes: no more is taken in, what was begun is answered, and then the replica hands
-//! leadership over.
+//! Graceful shutdown: the member stops accepting requests, finishes those in flight, and then
+//! transfers leadership.
 //!
-//! The order matters. A leader that hands over takes no more writes, so those that are under way
-//! finish first; they have a moment for that, because some wait for a cluster that does not answer.
+//! The order matters. A leader accepts no writes during a transfer, so those in flight finish
+//! first. Their time is limited, because the cluster may be unavailable.
 
 use quorra_core::replica::{self, StopReason};
 use quorra_core::time::{Duration, Instant, Now};
@@ -13,22 +13,22 @@ use crate::clients::Server;
 
 /// How long requests that are under way may take.
 const FINISH_TIME: Duration = Duration::from_millis(400);
-/// How often it is looked whether they have finished.
+/// How often the host checks whether they have finished.
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 
-/// How far a member is that was asked to go.
+/// The phase of the shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ending {
-    /// It was not asked.
+    /// No shutdown was requested.
     NotYet,
     /// Requests that were begun are answered.
     Finishing {
-        /// By then.
+        /// When the host stops waiting for them.
         until: Instant,
-        /// When it is looked whether they are.
+        /// When the host next checks whether they have finished.
         look: Instant,
     },
-    /// The replica has heard of it.
+    /// The replica was told to stop, and transfers leadership if it is the leader.
     HandingOver,
 }
 
@@ -43,7 +43,7 @@ impl Ending {
 }
 
 impl Host {
-    /// The operating system asks the member to go.
+    /// Begins the shutdown.
     pub(super) fn on_stop(&mut self, now: Now) {
         if self.ending != Ending::NotYet {
             return;
@@ -66,12 +66,12 @@ impl Host {
         }
     }
 
-    /// Whether the member is on its way out: clients are not taken any more.
+    /// Whether the member is shutting down, and accepts no new clients.
     pub(super) fn is_ending(&self) -> bool {
         self.ending != Ending::NotYet
     }
 
-    /// Tells the replica once nothing is under way, or for too long.
+    /// Stops the replica once no request is in flight, or `FINISH_TIME` has passed.
     pub(super) fn end_if_idle(&mut self, now: Now) {
         let Ending::Finishing { until, .. } = self.ending else { return };
         if now.monotonic < until && self.is_busy() {
@@ -82,8 +82,8 @@ impl Host {
         self.step(now, replica::Input::Stop);
     }
 
-    /// Whether somebody waits for an answer that will come, or something is left to be done for somebody
-    /// who has gone. A watcher's may not.
+    /// Whether a request, unsent output or the cleanup of an ended call is pending. Watches do not
+    /// count, because their next event may never come.
     fn is_busy(&mut self) -> bool {
         !self.left.is_empty()
             || self.clients.connections.values_mut().any(|connection| {
@@ -93,7 +93,7 @@ impl Host {
             })
     }
 
-    /// A member that was removed may have to wait.
+    /// Logs that this member was removed, since it may not exit at once.
     pub(super) fn tell_removal(&mut self) {
         if self.replica.membership().removed.contains(&self.replica.id()) {
             let line = "this member was removed from the cluster. It no longer serves clients, \
@@ -102,7 +102,7 @@ impl Host {
         }
     }
 
-    /// The member is at its end. What was answered is written before.
+    /// Stops the host. The driver is told to write the pending responses first.
     pub(super) fn stop(&mut self, now: Now, reason: StopReason) {
         for connection in self.clients.connections.values_mut() {
             let origin = Origin(&connection.security, &connection.remote, &self.replica);

@@ -18,7 +18,7 @@ use crate::machine::{Level, LogEvent};
 /// What has begun and is logged when it ends.
 #[derive(Debug, Default)]
 pub(super) struct EventLog {
-    /// When the compaction began that is not finished.
+    /// When the running compaction began.
     compacting_since: Option<Instant>,
     has_warned_of_v2: bool,
     import: Option<Phase>,

@@ -1,6 +1,7 @@
-//! The key by which the members of a cluster know each other: the first leader that finds none has
-//! one drawn, and shares it through the log. The key identifies the member's history, so this is also
-//! where the host follows its [`Arbiter`].
+//! The cluster key, with which members authenticate each other.
+//!
+//! The first leader that finds none generates one and replicates it through the log. The key
+//! identifies the member's history, so this is also where the host follows its [`Arbiter`].
 
 use quorra_core::history::Standing;
 use quorra_core::identity::MemberId;
@@ -14,8 +15,8 @@ use crate::arbitration::{Arbiter, RecordStore, Settings};
 use crate::clients::Server;
 
 impl Host {
-    /// Every member of the cluster was given this key, and nobody else: strangers are not heard at
-    /// all, not even while the cluster is young.
+    /// Sets a key that the operator has given to every member. Peers without it are rejected, even
+    /// during bootstrap.
     #[must_use]
     pub fn with_peer_key(mut self, key: PeerKey) -> Self {
         self.service.set_peer_key(key.clone());
@@ -108,8 +109,8 @@ impl Host {
         }
     }
 
-    /// Takes the key from the log as soon as it is there; a leader sees to it that it comes.
-    /// The key also identifies the history, so it is drawn even if the operator has given a secret.
+    /// Passes the cluster key to the links once it is applied. A leader generates it if it is
+    /// missing, even if the operator has given a secret, because it also identifies the history.
     pub(super) fn look_for_key(&mut self, now: Now) {
         self.update_standing(now);
         if let Some(key) = self.replica.state().cluster_key() {
@@ -145,7 +146,8 @@ impl Host {
         }
     }
 
-    /// The key was drawn, or shared; if either failed, the next flush begins anew.
+    /// Handles the reply to generating or proposing the key. If either failed, the next flush
+    /// starts over.
     pub(super) fn on_key_reply(&mut self, now: Now, reply: Reply) {
         let drawn = match reply.outcome {
             Ok(Response::Secret(bytes)) => {

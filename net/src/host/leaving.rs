@@ -1,8 +1,9 @@
-//! Calls that are over, and what some have left to do.
+//! Ending a call, and the cleanup that some calls need afterwards.
 //!
-//! Who waits for a lock has a key in a queue. When his client goes, or his time is up, the key has to go
-//! too, and whether it is there may not be known yet. So a call may ask for something more when it is
-//! over, or wait for a last reply first; nobody hears of either.
+//! A call that waits for a lock has a key in the lock's queue. If its client disconnects or times
+//! out, the key must be deleted, and it may not be known yet whether the key was written. So an
+//! ended call may send further requests, or first wait for its last reply. The client sees none of
+//! this.
 
 use quorra_core::replica::{self, Asker, Reply, RequestId};
 use quorra_core::time::Now;
@@ -14,8 +15,7 @@ use crate::api::{Call, Left, View};
 use crate::http::StreamId;
 
 impl Host {
-    /// A call is over: what it asked and was not answered for good is cancelled, but for what it has
-    /// to hear to know what is left to be done.
+    /// Ends a call and cancels its open requests, except one whose reply the cleanup depends on.
     pub(super) fn end_call(&mut self, now: Now, id: ConnectionId, stream: StreamId) {
         let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         let Some(mut over) = connection.calls.remove(&stream) else { return };
@@ -63,7 +63,7 @@ impl Host {
         }
     }
 
-    /// What a call sees that is over.
+    /// The view for an ended call, which has no connection.
     fn view_of_nobody(&self, now: Now) -> View<'_> {
         View {
             replica: &self.replica,
@@ -77,7 +77,7 @@ impl Host {
         }
     }
 
-    /// Asks something for a call that is over.
+    /// Submits a cleanup request of an ended call.
     fn ask_for_left(&mut self, now: Now, call: Call, request: replica::Request) {
         let request = self.ask(now, Owner::Left, request);
         self.left.insert(request, call);

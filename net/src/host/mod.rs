@@ -105,8 +105,8 @@ pub use crate::statistics::{
 pub use crate::tls::Identity;
 use crate::trace::Tracer;
 
-/// Connections beyond the flags' number that a peer listener still takes: clients cannot lock the
-/// other members out.
+/// How many connections a peer listener accepts beyond `connections_max`, so that clients cannot
+/// lock out the other members.
 pub const PEER_CONNECTIONS_RESERVED: usize = 96;
 
 /// A member: its replica and all its connections.
@@ -122,14 +122,14 @@ pub struct Host {
     /// The member is published, and is ready as soon as it serves clients.
     is_ready_due: bool,
     clients: Clients<Box<Waiting>>,
-    /// What the calls of all connections hold that stay, or grow.
+    /// The memory of all long-lived or growing calls, such as watches.
     calls_bytes: usize,
     backlog: Backlog,
     owners: IdMap<RequestId, Owner>,
-    /// Calls that are over and have something left to do, by what they wait for.
+    /// Ended calls with cleanup to do, by the request whose reply they wait for.
     left: BTreeMap<RequestId, Call>,
     requests: u64,
-    /// The replica was asked something since its last batch began: the next one is due at once.
+    /// The replica has received a request since its last flush began, so the next turn is due at once.
     has_asked: bool,
     call_deadlines: BTreeSet<(Instant, ConnectionId, StreamId)>,
     publish: Publish,
@@ -145,16 +145,17 @@ pub struct Host {
     event_log: EventLog,
     /// `--enable-v2` was not given, so the replicated state may close the v2 API.
     is_v2_implicit: bool,
-    /// The cluster's key is being drawn or shared.
+    /// The cluster key is being generated or proposed.
     key_is_asked: bool,
-    /// The cluster version that the log has told last; empty before the first.
+    /// The cluster version that was logged last, or empty.
     told_version: String,
     /// Calls that wait until the process is measured.
     measuring: Vec<(ConnectionId, StreamId)>,
     actions: VecDeque<Action>,
     ending: Ending,
     stopped: bool,
-    /// Forgotten whenever the driver changes anything. It asks before it waits and again afterwards.
+    /// The cached deadline, cleared whenever the driver changes anything. The driver reads it both
+    /// before and after it waits.
     deadline: OnceCell<Instant>,
 }
 
@@ -164,14 +165,15 @@ enum Owner {
     Publish,
     Key,
     Call(ConnectionId, StreamId),
-    /// A call that is over.
+    /// An ended call with cleanup to do.
     Left,
     /// A request that waits until the user of its token is known.
     Identify,
 }
 
 impl Host {
-    /// A member as recovery found it; it publishes itself when it can.
+    /// Creates the host for a recovered replica. It publishes its name and client URLs as soon as
+    /// it can.
     #[must_use]
     pub fn new(options: Options, replica: Replica, now: Now) -> Self {
         let me = replica.id();
@@ -230,7 +232,7 @@ impl Host {
         host
     }
 
-    /// The same, and calls are traced: see [`Action::Trace`].
+    /// Enables the tracing of calls: see [`Action::Trace`].
     #[must_use]
     pub fn with_tracer(mut self, tracer: Option<Tracer>) -> Self {
         self.statistics.requests.tracer = tracer;
@@ -390,7 +392,7 @@ impl Host {
         &self.statistics.story
     }
 
-    /// Requests of clients that the replica was asked and has not answered for good.
+    /// The number of client requests that have not had their final reply from the replica.
     #[must_use]
     pub fn requests_open(&self) -> usize {
         self.owners.values().filter(|owner| matches!(owner, Owner::Call(..))).count()
@@ -470,7 +472,7 @@ impl Host {
         }
     }
 
-    /// A member that half-closes has nothing more to say; a client may still read its answer.
+    /// A half-close ends a peer connection. A client may still read its response.
     fn on_half_closed(&mut self, now: Now, id: ConnectionId) {
         if self.links.contains(id) {
             self.links.closed(now.monotonic, id);
@@ -478,8 +480,8 @@ impl Host {
             return;
         }
         let Some(connection) = self.clients.connections.get(&id) else { return };
-        // Nobody would notice that a watcher has gone: Go's server takes this for its leaving, too.
-        // A stream that hears no more asks nothing, and would otherwise stay for ever.
+        // Like Go's server, treat a watcher's half-close as a disconnect, which would otherwise go
+        // unnoticed. The same goes for a stream with no open request, which would stay forever.
         let measuring = |stream| self.measuring.contains(&(id, stream));
         let has_left = connection.calls.iter().any(|(stream, call)| {
             let mut questions = call.questions.iter().peekable();
@@ -566,7 +568,7 @@ impl Host {
         }
     }
 
-    /// Names the connections that have output to the driver.
+    /// Emits `Action::Write` for each peer or client connection with new output.
     fn name_writable(&mut self) {
         while let Some(id) = self.links.next_writable() {
             self.actions.push_back(Action::Write(id));
@@ -574,7 +576,7 @@ impl Host {
         self.clients.name_writable(&mut self.actions);
     }
 
-    /// Carries out what the replica and the links want, until they want nothing more.
+    /// Processes the effects of the replica and the orders of the links until none are left.
     fn drain(&mut self, now: Now) {
         while !self.stopped {
             if let Some(effect) = self.effects.pop() {

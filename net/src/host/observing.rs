@@ -1,4 +1,4 @@
-//! The member looks at itself once a second, remembers some of it, and tells the others.
+//! Samples the member's statistics once a second, records them, and sends its vitals to the peers.
 
 use quorra_core::disk::{Lane, Ticket};
 use quorra_core::identity::MemberId;
@@ -12,25 +12,25 @@ use crate::statistics::{Condition, Figure, Histogram, KeysMethod, Vitals};
 use crate::version;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Findings judge by this long: a single second without a sync says nothing about a disk.
+/// The window for findings. A single second may have no fsync, and so say nothing about the disk.
 const PERIOD: Duration = Duration::from_secs(5);
-/// A disk is slow while one sync of a hundred takes longer.
+/// A disk is slow while its p99 WAL fsync latency is above this.
 const SLOW_DISK_MICROS: u64 = 25_000;
 
-/// What is counted between two looks.
+/// The measurements between two samples.
 #[derive(Debug)]
 pub(super) struct Observer {
     due: Instant,
     pub(super) disk: DiskWatch,
-    /// How long the log was on its way to the disk, since the last sample.
+    /// The WAL fsync latencies since the last sample.
     syncs: Histogram,
-    /// Which batch is waited for, and since when: one at a time.
+    /// The WAL batch that is being timed, and when it was submitted. One is timed at a time.
     syncing: Option<(Ticket, Instant)>,
     /// When this period began, and what was committed then.
     period: (Instant, u64),
     /// The syncs of this period.
     period_syncs: Histogram,
-    /// In the last period 99 syncs of 100 were quicker.
+    /// The p99 WAL fsync latency of the last period.
     sync_micros: u64,
 }
 
@@ -59,7 +59,8 @@ impl Observer {
         }
     }
 
-    /// Everything up to this one is there. How long it took.
+    /// The batches up to `ticket` are durable. Returns the latency of the timed batch if it is
+    /// among them.
     pub(super) fn durable(&mut self, now: Instant, lane: Lane, ticket: Ticket) -> Option<Duration> {
         self.disk.finished(now, lane, ticket);
         let (_, since) =
@@ -71,14 +72,14 @@ impl Observer {
 }
 
 impl Host {
-    /// What was ordered is on disk.
+    /// Records that a batch is durable.
     pub(super) fn note_sync(&mut self, now: Now, lane: Lane, ticket: Ticket) {
         if let Some(took) = self.observer.durable(now.monotonic, lane, ticket) {
             self.statistics.story.synced(now.wall, self.replica.id(), took);
         }
     }
 
-    /// Looks, if it is time.
+    /// Takes a sample if one is due.
     pub(super) fn observe(&mut self, now: Now) {
         if now.monotonic < self.observer.due {
             return;
@@ -182,7 +183,7 @@ impl Host {
     }
 
     fn sample(&mut self, now: Instant) {
-        // What a start replays is no rate.
+        // Entries that are replayed at startup would inflate the rates.
         if self.replica.has_caught_up() {
             let reading = Figure::ALL.map(|figure| self.read(figure));
             self.statistics.series.record(now, reading);
@@ -191,7 +192,7 @@ impl Host {
         self.observer.period_syncs.absorb(&self.observer.syncs);
     }
 
-    /// A figure as it is now; of a rate, the counter.
+    /// The current value of a metric. For a rate, this is the underlying counter.
     fn read(&self, figure: Figure) -> f64 {
         let (state, counted) = (self.replica.state(), &self.statistics);
         let (requests, syncs) = (&counted.requests, &self.observer.syncs);
@@ -243,7 +244,7 @@ impl Host {
         if now.since(began) < PERIOD {
             return;
         }
-        // What was there before the member began is no rate.
+        // The first period has no baseline, and would count all entries from before the start.
         if before > 0 {
             self.statistics.commit_rate =
                 committed.saturating_sub(before) / now.since(began).as_secs();

@@ -1,7 +1,8 @@
-//! A member tells the cluster its name and client URLs each time it starts, until it is heard.
+//! At each start, a member publishes its name and client URLs to the cluster, and retries until
+//! that succeeds.
 //!
-//! Two lines of the log say that it was, and what the cluster speaks. They are etcd's to the word:
-//! scripts and etcd's own tests wait for them.
+//! The log lines for the success and for the cluster version match etcd's exactly, because scripts
+//! and etcd's own tests wait for them.
 
 use quorra_core::replica::Request;
 use quorra_core::time::{Duration, Instant};
@@ -21,7 +22,7 @@ pub(super) enum Publish {
     Waiting(Instant),
     /// The replica was asked.
     Asked,
-    /// The cluster knows.
+    /// The member is published.
     Done,
 }
 
@@ -34,9 +35,8 @@ impl Publish {
         }
     }
 
-    /// Whether to ask now. What cannot be yet is tried again later: without a leader nobody hears it,
-    /// and whoever is known to the cluster before its disk holds anything would be taken, should it
-    /// fail now and start again, for one that has lost everything.
+    /// Whether to publish now. The attempt is postponed without a leader, and while the disk holds
+    /// no log: a member that published itself and then crashed would seem to have lost its data.
     pub(super) fn is_due(&mut self, now: Instant, has_leader: bool, has_log: bool) -> bool {
         match self {
             Self::Waiting(until) if *until <= now && !(has_leader && has_log) => {
@@ -55,7 +55,7 @@ impl Publish {
         }
     }
 
-    /// The reply came. True if the cluster knows now.
+    /// Records the result of an attempt, and returns `succeeded`.
     pub(super) fn replied(&mut self, now: Instant, succeeded: bool) -> bool {
         *self = if succeeded { Self::Done } else { Self::Waiting(now + RETRY_INTERVAL) };
         succeeded
@@ -63,7 +63,7 @@ impl Publish {
 }
 
 impl Host {
-    /// The reply to the publishing came. True if the cluster knows now.
+    /// Handles the result of an attempt. Returns whether the member is published.
     pub(super) fn on_published(&mut self, now: Instant, succeeded: bool) -> bool {
         let published = self.publish.replied(now, succeeded);
         if published {

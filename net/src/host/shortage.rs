@@ -1,9 +1,9 @@
 //! Whether the process has memory to spare.
 //!
-//! What is freed stays with the process for some seconds, and parts of it for longer, and is used again
-//! before more is taken from the system. So a shortage is over when the system counts less, or when
-//! enough was deleted: then there is room again until the process grows beyond what it took. That has a
-//! ceiling, for it may be something else than the stores that grows.
+//! The allocator keeps freed memory for seconds or longer, and reuses it before it takes more from
+//! the system. So a shortage ends either when resident memory falls, or when enough data was
+//! deleted. In the second case, writes are admitted until the process grows again. That allowance
+//! has a ceiling, because something other than the stores may be growing.
 //!
 //! Deleting and compacting take memory before they free any, so their cost counts as used in advance.
 
@@ -28,12 +28,12 @@ pub fn reserved_bytes(cleanup_bytes: u64, bytes_max: u64) -> u64 {
     cleanup_bytes.saturating_sub((bytes_max / CLEANUP_PART).saturating_sub(BUFFER_BYTES))
 }
 
-/// What the measurements amount to.
+/// Decides from successive measurements whether memory is short.
 #[derive(Debug, Default)]
 pub(super) struct Shortage {
     /// The size of the stores when memory ran short; none while it is not.
     full_bytes: Option<u64>,
-    /// What the process may take though it is beyond its limit.
+    /// The memory use that is tolerated after a deletion, even if it is above the limit.
     granted_bytes: u64,
     /// The largest `full_bytes` from which a deletion has recovered. The compaction's own memory can cause
     /// another shortage, which must end without another deletion.
@@ -63,7 +63,7 @@ impl Shortage {
 }
 
 impl Host {
-    /// The process was measured. While memory is short, nothing grows.
+    /// Handles a memory measurement. While memory is short, writes that add data are rejected.
     pub(super) fn on_memory(&mut self, now: Now, resident_bytes: u64, bytes_max: u64) {
         let stored_bytes = self.replica.state().bytes();
         let reserved = reserved_bytes(self.replica.state().cleanup_bytes(), bytes_max);
@@ -108,7 +108,7 @@ mod tests {
         let rows = [
             ((1_000, 500), false),
             ((1_001, 500), true),
-            // Slightly less is no news.
+            // A slight decrease does not end the shortage.
             ((990, 490), true),
             ((950, 490), false),
             ((1_001, 490), true),
@@ -142,7 +142,7 @@ mod tests {
         }
     }
 
-    /// Whoever put and deleted one key in turns was granted a little more each time.
+    /// Putting and deleting one key alternately must not raise the allowance without bound.
     #[test]
     fn deletions_do_not_raise_the_limit_for_ever() {
         let (mut shortage, limit) = (Shortage::default(), 100 << 20);

@@ -43,7 +43,7 @@ pub(super) type Verdict = (Held, Result<Charge, Failure>);
 #[derive(Debug, Default)]
 pub(super) struct Throttle {
     meters: BTreeMap<Box<str>, Rc<Meter>>,
-    /// None is empty.
+    /// The delayed requests of each identity. No queue is empty.
     queues: BTreeMap<Box<str>, Queue>,
     bytes: usize,
     next_sweep: Instant,

@@ -1,6 +1,6 @@
 //! Feeds the measurements of `top` with what clients ask of the replica, whatever API they speak.
 //!
-//! Nothing here runs for a request unless somebody measures.
+//! Nothing here runs for a request unless a measurement is active.
 
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};

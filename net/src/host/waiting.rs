@@ -1,4 +1,4 @@
-//! What a host keeps of a call that is not over.
+//! The host's state for an open call.
 
 use quorra_core::replica::{Replica, Request, RequestId};
 use quorra_core::time::Instant;
@@ -6,25 +6,25 @@ use quorra_core::time::Instant;
 use super::account::Account;
 use crate::api::Call;
 
-/// A call that is not over.
+/// An open call.
 #[derive(Debug)]
 pub(crate) struct Waiting {
     pub(super) call: Call,
     pub(super) questions: Questions,
     pub(super) account: Account,
     pub(super) deadline: Option<Instant>,
-    /// Its client's further messages wait.
+    /// The delivery of further client messages is paused.
     pub(super) is_held: bool,
-    /// What it takes by itself; that counts once it stays.
+    /// The call's fixed memory, which counts only once `stays` is set.
     pub(super) bytes: usize,
-    /// For how much it was counted last, see `crowd`.
+    /// The call's weight when it was last counted: see `crowd`.
     pub(super) counted_bytes: usize,
-    /// It goes on when something happens.
+    /// The call is long-lived: it waits for events, possibly forever.
     pub(super) stays: bool,
 }
 
-/// What a call asked the replica and has not been answered for good. Most ask one thing at a time,
-/// which takes no allocation.
+/// A call's requests to the replica that have not had their final reply. Most calls have one at a
+/// time, which takes no allocation.
 #[derive(Debug, Default)]
 pub(super) struct Questions {
     asked: u32,
@@ -35,12 +35,12 @@ pub(super) struct Questions {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Question {
     pub(super) request: RequestId,
-    /// Its place among all that the call has asked, from zero.
+    /// Its sequence number among the call's requests, from zero.
     pub(super) number: u32,
     /// A watch: it is answered more than once.
     pub(super) is_watch: bool,
     pub(super) is_proposal: bool,
-    /// Since when a read waits for its round; none for what needs no round.
+    /// When a linearizable read began to wait for its `ReadIndex` round. None for other requests.
     pub(super) reads_since: Option<Instant>,
 }
 

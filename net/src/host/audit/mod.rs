@@ -43,7 +43,7 @@ pub(super) struct AuditLog {
     lines: Vec<u8>,
     /// The number of records in `lines`.
     records: u64,
-    /// The start of every line of this time.
+    /// The cached prefix of all lines with this timestamp.
     start: (WallTime, BytesMut),
     /// Since when records are dropped, and how many.
     gap: Option<(WallTime, u64)>,

@@ -79,7 +79,7 @@ enum Outcome {
 }
 
 impl Record {
-    /// None for what is no request of an API, such as `/health` and `/metrics`.
+    /// None for a request outside the APIs, such as `/health` and `/metrics`.
     pub(in crate::host) fn begin(
         request: &http::Request,
         view: View<'_>,
