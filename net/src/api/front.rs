@@ -1,8 +1,8 @@
-//! The front door: what every request passes before an API sees it.
+//! The checks and the routing that every request passes before it reaches an API.
 //!
-//! In etcd's order: host check, CORS, OPTIONS, path cleaning, routes. Methods are checked by each
-//! route, because only a path that exists can refuse one. gRPC calls pass none of it. Unlike etcd's
-//! the door is shut to changes that a page of another site asks for (module `origins`), gRPC or not.
+//! They run in etcd's order: host check, CORS, OPTIONS, path cleaning, routes. Each route checks
+//! the method itself, because only an existing path can refuse one. gRPC calls skip these steps.
+//! Unlike in etcd, cross-origin writes are refused, also over gRPC (module `origins`).
 //!
 //! Where the recorded answers of etcd 3.4 (v2) and 3.5 (v3) differ:
 //!
@@ -33,7 +33,7 @@ use crate::http::{Method, Request, Response};
 use crate::options::{Options, Ui};
 use crate::websocket;
 
-/// The two APIs behind their front door.
+/// Checks requests, and routes them to the APIs.
 #[derive(Debug)]
 pub struct Service {
     sites: Arc<Sites>,
@@ -65,7 +65,7 @@ impl Sites {
     }
 }
 
-/// A request that waits, with what the front door adds to its answer.
+/// A pending request, with the CORS origin to add to its response.
 #[derive(Debug)]
 pub struct Call {
     origin: Option<Bytes>,
@@ -73,7 +73,7 @@ pub struct Call {
 }
 
 impl Service {
-    /// As the flags say.
+    /// Creates the service from the member's flags.
     #[must_use]
     pub fn new(options: &Options) -> Self {
         let listed = |list: &[String]| {
@@ -120,7 +120,7 @@ impl Service {
         Call::waiting(origin, self.route(request, view))
     }
 
-    /// Answers a request that came by a listener which is for others.
+    /// Refuses gRPC on an HTTP-only listener, and HTTP on a gRPC-only listener.
     #[must_use]
     pub fn begin_elsewhere(&self) -> (Outcome, Option<Call>) {
         let text = "this listener does not serve this protocol: send gRPC to --listen-client-urls \
@@ -128,7 +128,7 @@ impl Service {
         (Outcome::Respond(plain_error(404, text)), None)
     }
 
-    /// From now on it proves its member list with the key of `--peer-secret-file`.
+    /// Sets the key of `--peer-secret-file`, which authenticates the member list and rejoin requests.
     pub(crate) fn set_peer_key(&mut self, key: PeerKey) {
         self.peer_key = Some(key);
     }
@@ -187,7 +187,7 @@ impl Service {
         if let Some(clean) = cleaned(&path) {
             return respond(moved(request, &clean));
         }
-        // A browser lets every page open a socket, and read what comes.
+        // Browsers let any web page open a WebSocket and read from it, regardless of CORS.
         let is_shared = may_change(request, &path)
             || websocket::carries(request)
             || websocket::is_wanted(&request.method, &request.path, &request.headers);
@@ -329,7 +329,7 @@ impl Call {
     }
 }
 
-/// What a listener for metrics answers.
+/// Whether a metrics listener serves this path.
 fn is_for_operators(path: &[u8]) -> bool {
     let is_probe =
         |name| path.strip_prefix(name).is_some_and(|rest: &[u8]| matches!(rest, b"" | [b'/', ..]));
@@ -354,12 +354,12 @@ fn with_origin(origin: Option<&Bytes>, mut outcome: Outcome) -> Outcome {
     outcome
 }
 
-/// What a page of another site is told that wants to change something.
+/// The error message for a cross-origin write.
 const FOREIGN_CHANGE: &str =
     "cross-origin writes are not allowed: add the origin to --cors to allow them";
 
-/// Whether a request changes something if it succeeds: by its meaning, since v3's reads are POSTs
-/// and a discovery token is made by GET.
+/// Whether a request changes state if it succeeds. The HTTP method is not enough: v3 reads use
+/// POST, and a GET creates a discovery token.
 fn may_change(request: &Request, path: &[u8]) -> bool {
     match path.strip_prefix(b"/v3") {
         Some(rest) => v3::route_of_path(rest).is_some_and(|route| route.changes()),

@@ -7,7 +7,8 @@ use crate::go::http::plain_error;
 use crate::grpc::{Code, Status};
 use crate::http::{Method, Request};
 
-/// What somebody is told whose certificate names him, while users count.
+/// etcd's error for a gateway client whose certificate has a common name, while authentication is
+/// enabled.
 const IGNORED_NAME: &str = "CommonName of client sending a request against gateway will be ignored \
                             and not used as expected";
 
@@ -25,7 +26,8 @@ pub fn begin(request: &Request, path: &[u8], view: View<'_>) -> Begun {
     }
     let may_be_lent =
         view.identity.is_some_and(|it| !it.common_name.is_empty() && !it.is_first_hand);
-    // A proxy lends its certificate to all its clients: so that is enough only where no key is told.
+    // A proxy uses its own certificate for all its clients, so that suffices only for calls that
+    // reveal no keys.
     let is_about_health = matches!(path, b"/v3/quorra/overview" | b"/v3/quorra/findings");
     if may_be_lent && !is_about_health && view.replica.state().v3_auth().is_enabled() {
         return respond(plain_error(400, IGNORED_NAME));

@@ -1,5 +1,5 @@
-//! Whether the member is well: `/health` for people and balancers, `/livez` and `/readyz` for whoever
-//! restarts it or sends it requests.
+//! Health checks: `/health` for operators and load balancers, and the liveness and readiness probes
+//! `/livez` and `/readyz`.
 
 use quorra_core::replica::{Obstacle, Read, Reply, Request as Question};
 use quorra_core::store::alarm::Kind;
@@ -56,17 +56,17 @@ fn refusal(view: View<'_>) -> Option<&'static str> {
     super::refusal(view).or_else(|| view.replica.is_stalled().then_some(super::STALLED))
 }
 
-/// Whether `/health` tells a `reason` (see the table in `front`).
+/// Whether the response of `/health` includes a `reason` (see the table in `front`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reasons {
     /// As etcd does since 3.5.
     Always,
-    /// Only of alarms and learners: the recorded answers of 3.4 have none.
+    /// Only with alarms and on learners, because the recorded responses of etcd 3.4 have none.
     Rarely,
 }
 
-/// `/health`: healthy is who has a leader that can still confirm itself, and no alarm that counts.
-/// A new member also has to be in the member list by name: etcd serves nothing before that.
+/// `/health`: a member is healthy if its leader can confirm a quorum, and no alarm is active but
+/// the excluded ones. A new member must also be published, because etcd serves nothing before that.
 pub(super) fn begin(request: &Request, reasons: Reasons, view: View<'_>) -> Begun {
     let counts = |name: &str| values(request, "exclude").all(|other| other != name.as_bytes());
     let alarms = view.replica.alarms();
@@ -81,7 +81,7 @@ pub(super) fn begin(request: &Request, reasons: Reasons, view: View<'_>) -> Begu
     if view.replica.is_importing() && values(request, "writable").any(|value| value == b"true") {
         return respond(unhealthy("IMPORT NOT FINISHED", reasons, view));
     }
-    // Whoever restarts members asks this: all of them would go when there is no majority.
+    // Liveness probes use this. If it needed a quorum, losing that would get all members restarted.
     if values(request, "serializable").any(|value| value == b"true") {
         return respond(healthy(reasons, view));
     }
@@ -150,7 +150,7 @@ impl Exchange for HealthCheck {
     }
 }
 
-/// Something that a probe looks at.
+/// One check of a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Check {
     DataCorruption,
@@ -159,7 +159,7 @@ enum Check {
     NonLearner,
 }
 
-/// Whoever is alive reads; whoever is ready reads what the others have agreed on, too.
+/// Liveness needs only a serializable read. Readiness also needs a linearizable one.
 const PROBES: [(&[u8], &[Check]); 2] = [
     (b"/livez", &[Check::SerializableRead]),
     (
@@ -187,7 +187,7 @@ impl Check {
     }
 }
 
-/// Each check of each probe with its place in the statistics: the probe's name, and its own.
+/// For each check of each probe: the probe's name, the check's name, and its index in the statistics.
 pub(super) fn checks() -> impl Iterator<Item = (&'static str, &'static str, usize)> {
     PROBES.into_iter().enumerate().flat_map(|(probe, (path, checks))| {
         let name = std::str::from_utf8(&path[1..]).expect("paths are text");
@@ -239,7 +239,7 @@ pub(super) fn probe(request: &Request, path: &[u8], view: View<'_>) -> Begun {
 /// A probe that waits for the leader.
 #[derive(Debug)]
 struct Probe {
-    /// Among all probes.
+    /// The probe's index in `PROBES`.
     place: usize,
     checks: Vec<Check>,
     is_verbose: bool,
@@ -255,7 +255,7 @@ impl Exchange for Probe {
 }
 
 impl Probe {
-    /// All checks are told if one fails; `unread` is why nothing could be read with the others.
+    /// The response, which lists all checks if one fails. `unread` is why the linearizable read failed.
     fn answer(&self, unread: Option<String>, view: View<'_>) -> Response {
         let (mut text, mut is_well) = (String::new(), true);
         for check in &self.checks {

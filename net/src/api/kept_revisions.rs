@@ -19,7 +19,8 @@ const BYTES_MAX: usize = if cfg!(test) { 1_500_000 } else { 128 << 20 };
 /// Both limits while the memory limit rejects writes. A slow client must not undo the cleanup.
 const SHORT_GRACE: Duration = Duration::from_secs(10);
 const SHORT_BYTES_MAX: usize = BYTES_MAX / 32;
-/// How many changes are measured, copied or freed in one turn, and for how many a visit to a revision counts.
+/// How many changes one turn measures, copies or frees, and how many changes a visit to a revision
+/// counts as.
 const CHANGES_PER_TURN: usize = if cfg!(test) { 200 } else { 16_384 };
 const VISIT_CHANGES: usize = 128;
 

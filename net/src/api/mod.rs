@@ -1,8 +1,8 @@
-//! Both APIs: what a request means, and how its answer reads.
+//! The v2 and v3 APIs: parses requests and formats responses.
 //!
-//! A request enters [`Service::begin`] once. It is answered at once, or turned into a question to
-//! the replica beside an [`Exchange`] that waits for the reply. An exchange is given each reply
-//! to its questions and says what follows; it holds nothing of the connection.
+//! Each request enters [`Service::begin`] once. It gets an immediate response, or becomes a request
+//! to the replica (a "question") and an [`Exchange`] that waits for the reply. The exchange
+//! receives each reply and returns the next step. It holds no connection state.
 
 mod backlog;
 pub mod discovery;
@@ -38,7 +38,7 @@ use crate::tls::Identity;
 /// The etcd release whose behaviour clients can rely on. No suffix: Kubernetes and Patroni parse it.
 pub const VERSION: &str = "3.7.4";
 
-/// What an API can see of its member without asking.
+/// The member state that an API can read directly, without a request to the replica.
 #[derive(Clone, Copy)]
 pub struct View<'a> {
     /// The member's own state, read only.
@@ -49,9 +49,9 @@ pub struct View<'a> {
     pub statistics: &'a crate::statistics::Statistics,
     /// v2 events that wait for watchers.
     pub backlog: &'a Backlog,
-    /// Whom the client's certificate names, where clients must show one (`--client-cert-auth`).
+    /// The identity in the client's certificate, if `--client-cert-auth` requires one.
     pub identity: Option<&'a Identity>,
-    /// The client's connection, as far as the order of password checks depends on it.
+    /// The client's connection and its failed logins, which determine the order of password checks.
     pub asker: Asker,
     /// About how many bytes that connection may be given without being pulled.
     pub room: usize,
@@ -81,7 +81,7 @@ pub struct Scan {
     pub(crate) bytes: u64,
 }
 
-/// What follows from a request or a reply.
+/// What the host must do next for a call.
 #[derive(Debug)]
 pub enum Outcome {
     /// The answer. The exchange is over unless its body is still to come ([`Body::Stream`],
@@ -90,9 +90,9 @@ pub enum Outcome {
     /// [`Body::Stream`]: crate::http::Body::Stream
     /// [`Body::Pulled`]: crate::http::Body::Pulled
     Respond(Response),
-    /// More of the body; sent at once. Unless it was pulled, only as far as there is [`View::room`].
+    /// More of the body, sent at once. Unless it was pulled, it must respect [`View::room`].
     Data(Bytes),
-    /// The same of a [`Body::Pulled`], and nothing behind it for now.
+    /// More of a [`Body::Pulled`], which then has no further data until `Speak`.
     ///
     /// [`Body::Pulled`]: crate::http::Body::Pulled
     Said(Bytes),
@@ -100,23 +100,23 @@ pub enum Outcome {
     Last(Bytes),
     /// The body is over, with these trailers. The exchange is over.
     End(Vec<(&'static str, Bytes)>),
-    /// The body cannot be completed, and nobody shall take it for whole. The exchange is over.
+    /// Abort the body, so that the client cannot mistake it for complete. The exchange is over.
     Abort,
-    /// Its reader is too far behind: the connection is closed, with all that waits in it.
+    /// The client reads too slowly: close its connection, and drop the pending output.
     GiveUp,
-    /// The body of a [`Body::Pulled`] that had nothing to say ([`Exchange::on_pull`] said
-    /// [`Self::Wait`]) has something to say now: it is pulled again, once there is room. A
-    /// [`Body::Stream`] becomes such a body.
+    /// A [`Body::Pulled`] has data again after [`Exchange::on_pull`] returned [`Self::Wait`].
+    ///
+    /// It is pulled again once there is room. A [`Body::Stream`] becomes a pulled body.
     ///
     /// [`Body::Pulled`]: crate::http::Body::Pulled
     /// [`Body::Stream`]: crate::http::Body::Stream
     Speak,
-    /// Ask the replica this, beside whatever else was asked.
+    /// Submit this request to the replica. Earlier requests stay open.
     Ask(Box<replica::Request>),
-    /// Ask this under the name of the oldest question that is open: a watch of many places is one
-    /// question.
+    /// Submit this request under the ID of the call's oldest open request. All watches of a stream
+    /// share one ID.
     Add(Box<replica::Request>),
-    /// Have the driver do this; [`Exchange::on_errand`] hears when it is done.
+    /// Have the driver do this. [`Exchange::on_errand`] is called when it is done.
     Run(Errand),
     /// Nothing for now: another reply will come, or a message.
     Wait,
@@ -134,7 +134,7 @@ impl Outcome {
         }
     }
 
-    /// This, and then that. Takes no list while one of them is nothing.
+    /// This outcome followed by `next`. Allocates nothing if either is `Wait`.
     #[inline]
     fn then(self, next: Self) -> Self {
         match (self, next) {
@@ -161,49 +161,51 @@ pub struct Preparation {
 /// What an API can have a driver do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Errand {
-    /// Write only lines to the log that matter as much as this, or more.
+    /// Set the minimum severity of log lines.
     LogLevel(Level),
-    /// Measure the process: `Statistics::measured` is new then.
+    /// Measure the process, and update `Statistics::measured`.
     Measure,
 }
 
-/// What is left to be done when a call is over, although nobody hears of it ([`Exchange::on_left`]).
+/// The cleanup that an ended call needs ([`Exchange::on_left`]). Its client sees none of it.
 #[derive(Debug)]
 pub enum Left {
     /// Nothing.
     Nothing,
-    /// Ask the replica this; the exchange hears the reply.
+    /// Submit this request to the replica, and pass the reply to `on_left`.
     Ask(Box<replica::Request>),
-    /// The exchange has to hear first what is answered to its last question.
+    /// Wait for the reply to the call's last request, and pass it to `on_left`.
     Hear,
 }
 
-/// How a request begins: what follows at once, and who hears the replies. An outcome that is not
-/// a whole answer needs an exchange.
+/// A request's first outcome, and the exchange that handles further events. The exchange is
+/// required unless the outcome is a complete response.
 pub type Begun = (Outcome, Option<Box<dyn Exchange>>);
 
-/// A whole answer at once.
+/// A complete, immediate response.
 pub(super) fn respond(response: Response) -> Begun {
     (Outcome::Respond(response), None)
 }
 
-/// A request that waits for the replica. It is over when it is answered, when its client has gone
-/// and when its connection is closed; the host then cancels what it has asked, and drops it once
-/// nothing is left to be done.
+/// The state machine of a pending request.
+///
+/// It ends when its response is complete, its client cancels it, or its connection closes. The host
+/// then cancels its requests to the replica, and drops it after any cleanup.
 pub trait Exchange: std::fmt::Debug {
-    /// The replica says this to what was asked.
+    /// Handles a reply from the replica.
     fn on_reply(&mut self, reply: replica::Reply, view: View<'_>) -> Outcome;
 
-    /// The same, for an exchange that asks several things at once: `question` is the reply's place
-    /// among all that it has asked, from zero.
+    /// Like `on_reply`, for an exchange with concurrent requests. `question` is the sequence number
+    /// of the request within the exchange, from zero.
     fn on_reply_to(&mut self, _question: u32, reply: replica::Reply, view: View<'_>) -> Outcome {
         self.on_reply(reply, view)
     }
 
-    /// The reader of a [`Body::Pulled`] has room for about so many bytes: gives some of the body, or
-    /// its end. So whoever reads slowly makes nothing wait here but the exchange itself. Whoever has
-    /// nothing to say ([`Outcome::Wait`], [`Outcome::Ask`]) is not asked again until it says
-    /// [`Outcome::Speak`]; no bytes at all mean that it needs more time.
+    /// Returns about the given number of bytes of a [`Body::Pulled`], or its end.
+    ///
+    /// It is called only when there is room, so no data piles up for a slow client. After
+    /// [`Outcome::Wait`] or [`Outcome::Ask`], it is not called again until the exchange returns
+    /// [`Outcome::Speak`]. Empty data means that the exchange needs more time.
     ///
     /// [`Body::Pulled`]: crate::http::Body::Pulled
     fn on_pull(&mut self, _bytes: usize, _view: View<'_>) -> Outcome {
@@ -215,7 +217,7 @@ pub trait Exchange: std::fmt::Debug {
         Preparation::default()
     }
 
-    /// What [`Outcome::Run`] wanted is done.
+    /// The errand of an [`Outcome::Run`] is done.
     fn on_errand(&mut self, _view: View<'_>) -> Outcome {
         Outcome::Wait
     }
@@ -225,13 +227,14 @@ pub trait Exchange: std::fmt::Debug {
         Outcome::Wait
     }
 
-    /// Whether [`Self::on_message`] may be called. Messages wait in the client's stream while not,
-    /// and it is sent no more window than that takes.
+    /// Whether [`Self::on_message`] may be called. If not, messages stay buffered in the stream,
+    /// and flow control holds back the client.
     fn takes_messages(&self) -> bool {
         true
     }
 
-    /// What it holds that has come since it began, in bytes: for one whose answer is not over soon.
+    /// The bytes that a long-lived exchange has accumulated, which count against the limit for open
+    /// calls.
     fn held_bytes(&self) -> usize {
         0
     }
@@ -256,13 +259,14 @@ pub trait Exchange: std::fmt::Debug {
         Outcome::Wait
     }
 
-    /// The call is over, or its client has gone: says what is left to be done. The same after each
-    /// reply to what it has said.
+    /// Returns the next cleanup step. It is called when the call ends for any reason, and again
+    /// with the reply to each step.
     fn on_left(&mut self, _reply: Option<replica::Reply>, _view: View<'_>) -> Left {
         Left::Nothing
     }
 
-    /// This member is about to go. Whoever has something left to be done ends now, while it still can be.
+    /// The member is shutting down. A call that needs cleanup must end now, while the replica still
+    /// runs.
     fn on_stop(&mut self, _view: View<'_>) -> Outcome {
         Outcome::Wait
     }
@@ -278,19 +282,20 @@ pub trait Exchange: std::fmt::Debug {
         Outcome::Wait
     }
 
-    /// When [`Self::on_deadline`] is wanted; asked after the exchange began, and after each.
+    /// When to call [`Self::on_deadline`]. The host reads it when the exchange begins, and after
+    /// each deadline.
     fn deadline(&self) -> Option<Instant> {
         None
     }
 
-    /// The time is up. An exchange that has no further deadline ends now, or its client is
-    /// abandoned.
+    /// The deadline has passed. The exchange must end or set a later deadline, or else the host
+    /// closes the connection.
     fn on_deadline(&mut self, _view: View<'_>) -> Outcome {
         Outcome::Wait
     }
 }
 
-/// Why a stalled member sends its clients away.
+/// The error with which a stalled member refuses clients.
 pub(crate) const STALLED: &str =
     "this member is stalled: it cannot store the cluster's writes. Use another member";
 
@@ -318,7 +323,7 @@ pub(crate) fn refusal(view: View<'_>) -> Option<&'static str> {
     split.refusal.or_else(|| is_removed.then_some("this member has been removed from the cluster"))
 }
 
-/// The same as the error of a request. For a removed member it is etcd's, which clients recognize.
+/// The error message for `refusal`. For a removed member it is etcd's, which clients recognize.
 fn refusal_error(view: View<'_>) -> Option<String> {
     let reason = refusal(view).map(|_| view.statistics.split.refusal.unwrap_or("server stopped"));
     reason.map(|reason| format!("etcdserver: {reason}"))

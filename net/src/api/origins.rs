@@ -1,10 +1,10 @@
-//! Cross-origin requests: which origins browsers may call from, and what they are told.
+//! CORS: the origins from which browsers may send requests, and the response headers for them.
 //!
-//! A browser sends some requests for any page that its user opens, and only then looks at what the
-//! answer allows: a form of another site could write to every member that an operator's browser
-//! reaches (CVE-2018-1098). So what changes something is refused when a foreign page asks for it,
-//! unless `--cors` was given and allows it. Reads are as in etcd. A name that is made to lead here
-//! (DNS rebinding) is no foreign one: against that there is `--host-whitelist`.
+//! A browser sends some requests for any web page, and checks the CORS headers only afterwards. A
+//! form on another site could thus write to every member that an operator's browser reaches
+//! (CVE-2018-1098). So cross-origin writes are refused unless `--cors` explicitly allows the
+//! origin. Reads behave as in etcd. A DNS rebinding attack looks same-origin; `--host-whitelist`
+//! protects against that.
 
 use bytes::Bytes;
 
@@ -14,20 +14,19 @@ use crate::http::{Request, Response};
 #[derive(Debug)]
 pub(crate) struct Origins {
     readers: Readers,
-    /// Whether every page may change something: only where an operator said so.
+    /// Whether every origin may write, which needs an explicit `*`.
     all_may_write: bool,
 }
 
 #[derive(Debug)]
 enum Readers {
     All,
-    /// These, which may change something, too.
+    /// Only these origins, which may also write.
     Listed(Vec<String>),
 }
 
 impl Origins {
-    /// As the flag says. `*` allows every origin; so does an empty list, of a flag that was not
-    /// given, but only to read.
+    /// Parses `--cors`. `*` lets every origin read and write. An empty list lets every origin only read.
     pub(crate) fn new(list: &[String]) -> Self {
         let all = list.iter().any(|entry| entry == "*");
         let readers = match all || list.is_empty() {
@@ -37,7 +36,7 @@ impl Origins {
         Self { readers, all_may_write: all }
     }
 
-    /// The origin that is told to be allowed, if the request's is.
+    /// The value of `Access-Control-Allow-Origin`, if the request's origin is allowed.
     pub(crate) fn allowed(&self, request: &Request) -> Option<Bytes> {
         if matches!(self.readers, Readers::All) {
             return Some(Bytes::from_static(b"*"));
@@ -46,12 +45,12 @@ impl Origins {
         self.is_listed(origin).then(|| Bytes::copy_from_slice(origin))
     }
 
-    /// Whether a page of another site asks, one that may change nothing here.
+    /// Whether the request comes from a web page of another origin that may not write.
     pub(crate) fn is_foreign(&self, request: &Request) -> bool {
         if self.all_may_write {
             return false;
         }
-        // Browsers tell the site only where the connection or the machine is their user's own.
+        // Browsers send this header only over HTTPS or to localhost.
         let site = request.headers.first("sec-fetch-site");
         if site == Some(b"same-origin") {
             return false;
@@ -70,7 +69,8 @@ impl Origins {
     }
 }
 
-/// Whether the page came from where the request goes. The scheme may differ: TLS may end before us.
+/// Whether the origin matches the request's `Host`. The scheme may differ, because a proxy may
+/// terminate TLS.
 fn is_own(origin: &[u8], request: &Request) -> bool {
     let authority = origin.strip_prefix(b"https://").or_else(|| origin.strip_prefix(b"http://"));
     let host = request.headers.first("host").filter(|host| !host.is_empty());

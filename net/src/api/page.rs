@@ -1,8 +1,8 @@
-//! The page at `/ui/`: files that are part of the program, and the rules under which browsers get them.
+//! Serves the dashboard at `/ui/` from files that are embedded in the binary.
 //!
-//! The page and the calls that it is made of (`/v3/quorra/`) are for nobody but the member's own origin:
-//! they never get CORS fields, and they answer only where they are asked for by an address, or by a name
-//! that is known to be the member's, so that no site can make its own name lead here (DNS rebinding).
+//! The dashboard and its API (`/v3/quorra/`) are only for the member's own origin, and never get
+//! CORS headers. To prevent DNS rebinding, browsers are served only if `Host` is an IP address or a
+//! known name of the member.
 
 use std::net::IpAddr;
 use std::sync::LazyLock;
@@ -15,7 +15,7 @@ use crate::go::http::{method_not_allowed, not_found, plain_error, without_port};
 use crate::http::{Method, Request, Response};
 use crate::options::Ui;
 
-/// What is told of a page that may only look.
+/// The error for a write from a read-only dashboard.
 pub(super) const READ_ONLY: &str =
     "the dashboard is read-only: start the member with --ui=edit to allow changes";
 
@@ -54,17 +54,17 @@ const FILES: &[(&str, &str, &[u8])] = &files! {
     "watch.js": "text/javascript; charset=utf-8",
 };
 const INDEX: &str = include_str!("../../ui/index.html");
-/// It acts when the other files are missing, so its address is the same in every version.
+/// This script runs when the other files are missing, so its URL is the same in every version.
 const RELOAD: &[u8] = include_bytes!("../../ui/reload.js");
 
-/// What browsers are to enforce: nothing from elsewhere, and no markup out of text.
+/// The Content Security Policy: no resources from other origins, and no HTML built from strings.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
                       connect-src 'self'; base-uri 'none'; form-action 'none'; \
                       frame-ancestors 'none'; require-trusted-types-for 'script'; \
                       trusted-types 'none'";
 
-/// The first page, and the folder that all other files seem to lie in: its name changes with them, so that
-/// browsers may keep them for good.
+/// The virtual directory of the assets, and `index.html` with links into it. The directory's name
+/// is a checksum of the files, so browsers may cache them forever.
 static FIRST: LazyLock<(String, String)> = LazyLock::new(|| {
     let sums =
         FILES.iter().map(|(_, _, content)| crc32c(content)).chain([crc32c(INDEX.as_bytes())]);
@@ -76,14 +76,14 @@ static FIRST: LazyLock<(String, String)> = LazyLock::new(|| {
     (folder, index)
 });
 
-/// Whether a path is of the page, or of the calls that are its own. It is decoded and clean.
+/// Whether a decoded and cleaned path belongs to the dashboard or its API.
 pub(super) fn is_own(path: &[u8]) -> bool {
     let begins = |front: &[u8]| path.starts_with(front);
     path == b"/ui" || begins(b"/ui/") || begins(b"/v3/quorra/") || begins(b"/v3beta/quorra/")
 }
 
-/// Refuses a browser that asks by a name which may not be this member's. Other programs say nothing of
-/// where they come from, and go where they are told.
+/// Refuses a browser request with an unknown `Host`. API calls without `Origin` pass: they come
+/// from other programs, which DNS rebinding does not affect.
 pub(super) fn check_host(request: &Request, path: &[u8], view: View<'_>) -> Option<Response> {
     if !path.starts_with(b"/ui") && request.headers.first("origin").is_none() {
         return None;
@@ -111,19 +111,19 @@ pub(super) fn check_host(request: &Request, path: &[u8], view: View<'_>) -> Opti
     })
 }
 
-/// Whether somebody opened the server's address in a browser, and is led to the page.
+/// Whether a browser has opened the root URL, and should be redirected to the dashboard.
 pub(super) fn leads(request: &Request, path: &[u8], view: View<'_>) -> bool {
     let accept = || request.headers.first("accept").unwrap_or_default();
     let is_browser = || accept().windows(9).any(|part| part == b"text/html");
     path == b"/" && request.method == Method::Get && is_browser() && view.options.ui != Ui::Off
 }
 
-/// Leads there, wherever a proxy has put this server.
+/// The redirect to the dashboard. It is relative, so that it works under a proxy's path prefix.
 pub(super) fn lead() -> Response {
     Response::new(302, Bytes::new()).with("Location", &b"ui/"[..])
 }
 
-/// Begins a request for the page, or for a file of it. The path is of the page.
+/// Serves the dashboard or one of its assets. `path` starts with `/ui`.
 pub(super) fn begin(request: &Request, path: &[u8], view: View<'_>) -> Begun {
     if view.options.ui == Ui::Off {
         return respond(not_found());

@@ -1,7 +1,7 @@
-//! Peer URLs as clients give them to both APIs: etcd's rules and words.
+//! Validates the peer URLs that clients pass to either API, with etcd's rules and error messages.
 //!
-//! Stricter than etcd in what nobody could ever connect to: a port is a number of 16 bits, and
-//! there is neither a user nor a query.
+//! It is stricter than etcd only for unusable URLs: the port must fit in 16 bits, and there may be
+//! no user or query.
 
 use crate::go;
 

@@ -13,7 +13,7 @@ use crate::go::http::{method_not_allowed, not_found, plain_error};
 use crate::http::{Method, Request, Response};
 use crate::machine::Level;
 
-/// More than it takes to name a level.
+/// The maximum body size of a request that sets the log level.
 const LEVEL_BYTES_MAX: usize = 4 << 10;
 
 /// Begins a request by a client listener; `path` is decoded and clean.
@@ -33,8 +33,9 @@ pub(super) fn begin(request: &Request, path: &[u8], view: View<'_>) -> Begun {
     }
 }
 
-/// etcd 3.4's switch of the log level, with the levels' names of its logger. It asks nobody who he is, so it is
-/// locked while users count: somebody might want to be seen by no one.
+/// Sets the log level, with the endpoint and level names of etcd 3.4. The endpoint is
+/// unauthenticated, so it is refused while authentication is enabled: an attacker could silence the
+/// log.
 fn log_level(request: &Request, view: View<'_>) -> Begun {
     if request.method != Method::Put {
         return respond(method_not_allowed("PUT"));
@@ -117,7 +118,8 @@ pub(super) fn begin_peer(request: &Request, path: &[u8], view: View<'_>) -> Begu
     }
 }
 
-/// Whether an etcd member calls that was removed, as by a takeover with `--force-new-cluster`.
+/// Whether the request is from an etcd member that was removed, as by a takeover with
+/// `--force-new-cluster`.
 fn is_from_removed_etcd(request: &Request, path: &[u8], view: View<'_>) -> bool {
     let id = |name| {
         u64::from_str_radix(std::str::from_utf8(request.headers.first(name)?).ok()?, 16).ok()
@@ -148,7 +150,7 @@ fn members(view: View<'_>) -> Response {
             "id": member.id.0,
             "peerURLs": member.peer_urls,
         });
-        // Until it has started, nobody knows.
+        // The name and the client URLs are unknown until the member has started.
         if !member.name.is_empty() {
             fields["name"] = member.name.as_str().into();
         }

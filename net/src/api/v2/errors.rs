@@ -10,7 +10,7 @@ use super::quotation::Quotation;
 use crate::grpc::TOO_MANY_REQUESTS;
 use crate::http::Response;
 
-/// A number of etcd's table that is raised here.
+/// One of etcd's v2 error codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Code(u16);
 
@@ -74,7 +74,7 @@ impl Code {
     }
 }
 
-/// An error as it is answered.
+/// An error response of `/v2/keys`.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct KeysError {
     pub(super) code: Code,
@@ -89,7 +89,7 @@ impl KeysError {
         Self { code, cause: cause.into(), index: 0 }
     }
 
-    /// The store's.
+    /// Converts an error of the store.
     pub(super) fn of_store(error: Error) -> Self {
         let code = Code::of(error.kind);
         // etcd checks permission in front of the store, where it knows no index.
@@ -97,12 +97,12 @@ impl KeysError {
         Self { code, cause: error.cause, index }
     }
 
-    /// The replica's: nothing came of it, or nothing that is known.
+    /// Converts a failure of the replica, after which the request had no effect or an unknown one.
     pub(super) fn of_failure(failure: Failure) -> Self {
         Self::early(Code::RAFT_INTERNAL, internal_text(failure))
     }
 
-    /// The answer. It tells nothing of Raft, unlike a success.
+    /// The HTTP response. Unlike a success, it has no Raft headers.
     pub(super) fn response(&self, cluster: ClusterId) -> Response {
         let (mut body, mut quotation) = (BytesMut::with_capacity(160), Quotation::default());
         json::put_raw(&mut body, "{\"errorCode\":");
@@ -123,7 +123,7 @@ impl KeysError {
     }
 }
 
-/// etcd's words for what went wrong behind the API.
+/// etcd's error message for a failure of the replica.
 fn internal_text(failure: Failure) -> String {
     let text = match failure {
         Failure::Timeout => "etcdserver: request timed out",

@@ -11,10 +11,10 @@ use super::media;
 use crate::go;
 use crate::http::{Method, Request};
 
-/// Fields of a query, or of a body; empty and malformed ones count.
+/// The most fields in a query or a body, including empty and malformed ones.
 const FIELDS_MAX: usize = 10_000;
 
-/// The fields, decoded, in the order in which they count.
+/// The decoded fields, in order of precedence.
 #[derive(Debug, Default)]
 pub(super) struct Form<'a> {
     fields: Vec<Field<'a>>,
@@ -24,7 +24,7 @@ pub(super) struct Form<'a> {
 type Field<'a> = (Cow<'a, [u8]>, Cow<'a, [u8]>);
 
 impl<'a> Form<'a> {
-    /// Parses both places.
+    /// Parses the body and the query.
     ///
     /// # Errors
     /// The text of the first thing that is wrong; a wrong body comes before a wrong query.
@@ -52,8 +52,8 @@ impl<'a> Form<'a> {
         fields.find(|(field, _)| field[..] == *name.as_bytes()).map(|(_, value)| &value[..])
     }
 
-    /// A body counts only if its media type is that of a form. One whose parameters are malformed
-    /// is read and refused.
+    /// Parses the body if its media type is that of a form. Returns the error, if any. Malformed
+    /// media type parameters are one, although the body is still parsed.
     fn parse_body(&mut self, request: &'a Request) -> Option<String> {
         let field = request.headers.first("content-type").unwrap_or_default();
         let (name, wrong) = media::parse(field);
@@ -67,8 +67,8 @@ impl<'a> Form<'a> {
         wrong.map(str::to_owned).or(inner)
     }
 
-    /// Adds all fields that can be read, and tells what is wrong with the others: the first bad
-    /// escape, unless a later field has a semicolon.
+    /// Adds all valid fields. Returns the error for a semicolon if there is one, or else for the
+    /// first invalid escape.
     fn parse_fields(&mut self, text: &'a [u8]) -> Option<String> {
         if memchr_iter(b'&', text).nth(FIELDS_MAX - 1).is_some() {
             return Some("number of URL query parameters exceeded limit".to_owned());
@@ -97,7 +97,7 @@ impl<'a> Form<'a> {
     }
 }
 
-/// What stands before the first separator and behind it; nothing behind if there is none.
+/// Splits at the first separator. The second part is empty if there is none.
 fn cut(text: &[u8], separator: u8) -> (&[u8], &[u8]) {
     let Some(place) = memchr(separator, text) else { return (text, &[]) };
     (&text[..place], &text[place + 1..])
@@ -203,7 +203,8 @@ mod tests {
         assert_eq!(Form::parse(&request).err().as_deref(), Some("http: POST too large"));
     }
 
-    /// Five million of them took 640 MB and a step of 1.5 s, before anybody was asked who he is.
+    /// Without the limit, five million fields take 640 MB and stall the event loop for 1.5 s,
+    /// before authentication.
     #[test]
     fn fields_have_a_bound() {
         for (count, is_taken) in [(FIELDS_MAX, true), (FIELDS_MAX + 1, false)] {

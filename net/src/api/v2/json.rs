@@ -9,7 +9,7 @@ use quorra_core::time::WallTime;
 
 /// Longer than any node without its key and value.
 const NODE_BYTES: usize = 160;
-/// So many bytes of a text are looked at together.
+/// The block size in which text is scanned for bytes that need escaping.
 const BLOCK_BYTES: usize = 32;
 const HEXADECIMAL: &[u8; 16] = b"0123456789abcdef";
 const NANOS: i64 = 1_000_000_000;
@@ -226,15 +226,14 @@ pub(in crate::api) fn put_text(out: &mut BytesMut, text: &[u8]) {
     }
 }
 
-/// How much of a string can be written on its own: about `most`, and at least a character.
+/// The length of a prefix that splits no UTF-8 character: about `most`, and at least one character.
 pub(in crate::api) fn piece_of(text: &[u8], most: usize) -> usize {
     const LONGEST_CHARACTER: usize = 4;
     let most = most.max(LONGEST_CHARACTER);
     if text.len() <= most {
         return text.len();
     }
-    // No character goes on behind a byte that can begin one; and none has so many bytes that
-    // cannot.
+    // Cut before a byte that is no continuation byte. Four of those in a row are invalid anyway.
     let begins = |place: &usize| text[*place] & 0b1100_0000 != 0b1000_0000;
     (most - LONGEST_CHARACTER + 1..=most).rev().find(begins).unwrap_or(most)
 }
@@ -258,7 +257,7 @@ fn put_ascii(out: &mut BytesMut, text: &[u8]) {
     while let Some(place) = first_escaped(rest) {
         let (plain, behind) = rest.split_at(place);
         out.extend_from_slice(plain);
-        // Where there is one there are more, and a search for each costs more than this.
+        // Escapes tend to cluster, so handling a whole block is cheaper than searching for each.
         let (near, far) = behind.split_at(behind.len().min(BLOCK_BYTES));
         put_escaped(out, near);
         rest = far;

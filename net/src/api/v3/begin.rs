@@ -1,4 +1,4 @@
-//! What any call has to pass before its request is looked at.
+//! The checks that every call must pass before its request is decoded.
 
 use quorra_core::replica;
 use quorra_core::time::{Duration, Instant};
@@ -12,7 +12,8 @@ use crate::http::Headers;
 
 const STARTING: &str = "this member has started, and has not found a leader yet";
 
-/// A learner serves only the methods that say so, and so does a member that refuses clients.
+/// A learner serves only methods marked `is_on_learners`. A member that refuses clients serves only
+/// diagnostic ones.
 pub(super) fn check_served(route: Route, view: View<'_>) -> Result<(), Status> {
     if let Some(text) = crate::api::refusal_error(view).filter(|_| !route.method.is_diagnostic) {
         return Err(Status::new(Code::Unavailable, text));
@@ -23,7 +24,7 @@ pub(super) fn check_served(route: Route, view: View<'_>) -> Result<(), Status> {
     Ok(())
 }
 
-/// What a client demands beside its request (reference, section 4), and its deadline.
+/// Checks the call's metadata (reference, section 4), and returns its deadline.
 pub(super) fn check_metadata(
     format: Format,
     flow: Flow,
@@ -31,7 +32,7 @@ pub(super) fn check_metadata(
     view: View<'_>,
 ) -> Result<Option<Instant>, Status> {
     let timeout = format.timeout(headers)?;
-    // Nobody is answered so quickly.
+    // No call can finish in so short a time.
     if timeout.is_some_and(|timeout| timeout < Duration::from_micros(1)) {
         return Err(deadline_exceeded());
     }

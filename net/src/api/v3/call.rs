@@ -1,4 +1,4 @@
-//! One unary call, from its request to its answer: all that its method does not have to say.
+//! What all unary calls share: authorization, deadlines, redirection and metrics.
 
 use quorra_core::replica::{self, Credential, Failure, Need, Reply, Response as Content};
 use quorra_core::time::Instant;
@@ -42,11 +42,12 @@ struct Call {
     began: Instant,
     traced: Traced,
     deadline: Option<Instant>,
-    /// What it asks once its caller is known, if that matters.
+    /// The request that waits until the caller is authenticated, if any.
     held: Option<Held>,
-    /// What its client shows of who he is, if he has to.
+    /// The client's credential, if one is needed.
     credential: Credential,
-    /// Who makes something of the reply; none once the call is over, and counted.
+    /// The continuation that handles the reply. None once the call has ended and is counted in the
+    /// metrics.
     then: Option<Box<dyn Then>>,
     redirect: Redirect,
 }
@@ -193,7 +194,7 @@ impl Exchange for Call {
 }
 
 impl Call {
-    /// Puts what it takes to judge the caller in front of how the method has begun.
+    /// Adds authentication and authorization before the method's first step.
     fn guard(
         &mut self,
         sequel: Result<Sequel, Status>,
@@ -204,8 +205,8 @@ impl Call {
         if !rights::are_open(view) || view.identity.is_some() {
             self.credential = rights::credential(format, headers, view);
         }
-        // A member that has just started answers by what it knows: it may never catch up.
-        // But one that has never caught up knows no users, and only reports its own status.
+        // A restarted member authorizes by its local state, because it may never catch up. One that
+        // has never caught up knows no users, and only reports its own status.
         let is_unknown = |need: &Need| *need != Need::Name && !view.replica.has_joined();
         let need = method.need.filter(|need| rights::rules(view).is_some() || is_unknown(need));
         match (sequel, need) {
@@ -248,7 +249,7 @@ impl Call {
         self.traced.end(code, took, view);
     }
 
-    /// Only for calls that got as far as the replica: nonsense says nothing of its speed.
+    /// Records the latency. Only for calls that reached the replica: invalid requests would skew it.
     fn count_wait(&self, code: Code, view: View<'_>) {
         if let Some(histogram) = self.route.method.histogram {
             histogram(&view.statistics.requests, code).count(view.now.monotonic.since(self.began));

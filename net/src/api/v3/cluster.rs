@@ -1,4 +1,4 @@
-//! The calls of `Cluster`: who the members are, and changes of that.
+//! The `Cluster` service: lists and changes the members.
 
 use quorra_core::identity::MemberId;
 use quorra_core::replica::{Failure, Read, Request as Question, Response as Content};
@@ -12,7 +12,8 @@ use crate::grpc::Status;
 use crate::proto::{self, Declared, ResponseHeader};
 
 const NANOSECONDS: i64 = 1_000_000_000;
-/// The longest request that names URLs. Two bytes of it may make one, before they are counted.
+/// The size limit of a request with URLs. Every two bytes can decode to a URL before their number
+/// is checked.
 const URLS_BYTES_MAX: usize = 128 << 10;
 
 pub(super) fn list(
@@ -35,7 +36,7 @@ fn read_urls<Q: Declared + Default>(request: &Unread<'_, Q>) -> Result<Q, Status
     request.read()
 }
 
-/// The new member's id is hashed over the time of this moment.
+/// The new member's ID is a hash of its peer URLs and the current time.
 pub(super) fn add(
     request: Unread<'_, proto::MemberAddRequest>,
     call: Context<'_>,
@@ -59,8 +60,8 @@ pub(super) fn remove(
     members_after(question, |header, members| proto::MemberRemoveResponse { header, members })
 }
 
-/// etcd takes any texts for URLs here, and its members then panic: whether there is such a member
-/// comes first.
+/// etcd accepts invalid URLs here, and its members then panic. Quorra refuses them, but reports an
+/// unknown member first.
 pub(super) fn update(
     request: Unread<'_, proto::MemberUpdateRequest>,
     call: Context<'_>,
@@ -91,7 +92,7 @@ fn change(change: Change) -> Question {
     Question::Write(Body::Membership(change))
 }
 
-/// Asks, and answers with who the members are then.
+/// Submits a request, and responds with the resulting member list.
 fn members_after<R: Declared>(
     question: Question,
     answer: impl FnOnce(Option<ResponseHeader>, Vec<proto::Member>) -> R + 'static,
@@ -102,7 +103,7 @@ fn members_after<R: Declared>(
     })
 }
 
-/// It tells no revision (as in etcd).
+/// The response header, without a revision, as in etcd.
 fn header(call: Context<'_>) -> Option<ResponseHeader> {
     call.header().map(|header| ResponseHeader { revision: 0, ..header })
 }

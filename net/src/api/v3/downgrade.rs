@@ -1,4 +1,4 @@
-//! `Maintenance/Downgrade`: the way back to the release before.
+//! `Maintenance/Downgrade`: validates, enables or cancels a downgrade to the previous minor version.
 
 use quorra_core::replica::{Read, Request as Question, Response as Content};
 use quorra_core::store::Maintenance;
@@ -46,8 +46,8 @@ fn refused(refusal: DowngradeError) -> Status {
     Status::new(code, text)
 }
 
-/// The minor release that a text names: two numbers or three, of which the last does not count, and
-/// perhaps what comes before a release (as in etcd).
+/// Parses a version of two or three numbers into its minor release. As in etcd, the patch level and
+/// any pre-release or build suffix are ignored.
 fn target(text: &str) -> Result<String, Status> {
     let wrong = || {
         let text = "etcdserver: wrong downgrade target version format";

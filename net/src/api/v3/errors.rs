@@ -9,12 +9,12 @@ use crate::grpc::{Code, Status, TOO_MANY_REQUESTS};
 use crate::http::{Body, Response};
 use crate::json;
 
-/// Why a request is nonsense before anything looks at the store.
+/// Why a request is invalid, regardless of the store's contents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Nonsense {
     /// An empty key.
     KeyMissing,
-    /// An operation of a transaction that says nothing.
+    /// A transaction has an empty operation.
     KeyNotFound,
     /// A value beside `ignore_value`.
     ValueGiven,
@@ -26,13 +26,13 @@ pub(super) enum Nonsense {
     DuplicateKey,
     /// The encoded command would be longer than `--max-request-bytes`.
     TooLarge,
-    /// Peer URLs that are none.
+    /// Invalid peer URLs.
     MemberUrls,
-    /// No such order, or nothing to sort by.
+    /// An unknown sort order or sort target.
     SortOption,
-    /// `client-api-version` is no text.
+    /// `client-api-version` is not UTF-8.
     ApiVersion,
-    /// Nothing is permitted.
+    /// A grant request has no permission.
     PermissionMissing,
 }
 
@@ -55,12 +55,12 @@ impl From<Nonsense> for Status {
     }
 }
 
-/// Why a caller may not ask something.
+/// Why a caller is denied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Denial {
-    /// He has not shown that he is who he says.
+    /// Authentication has failed.
     WrongPassword,
-    /// He is somebody who may not.
+    /// The user lacks the permission.
     NotPermitted,
 }
 
@@ -98,8 +98,8 @@ pub(super) fn lease_too_long() -> Status {
     Status::new(Code::OutOfRange, "etcdserver: too large lease TTL")
 }
 
-/// What the calls of `Lock` and `Election` say of an error that they have met themselves: etcd's are
-/// clients of their own server, and lose its codes on the way. Not those of the caller's own time.
+/// Replaces the code of a `Lock` or `Election` error by `Unknown`, except for cancellations and
+/// deadlines. etcd's services are clients of their own server, and lose the codes that way.
 pub(super) fn without_code(status: Status) -> Status {
     match status.code {
         Code::Canceled | Code::DeadlineExceeded => status,
@@ -107,7 +107,7 @@ pub(super) fn without_code(status: Status) -> Status {
     }
 }
 
-/// What the store says.
+/// The status for an error of the store.
 pub(super) fn of_store(error: Error) -> Status {
     let (code, text) = match error {
         Error::KeyNotFound => (Code::InvalidArgument, "etcdserver: key not found"),
@@ -128,7 +128,7 @@ pub(super) fn of_store(error: Error) -> Status {
     Status::new(code, text)
 }
 
-/// Why a watch ends whose caller may not read there (any more), as etcd's client prints an error.
+/// The cancel reason of a watch that is denied, formatted as etcd's client prints an error.
 pub(super) fn denied_watch(refusal: auth::Refusal) -> &'static str {
     match refusal {
         auth::Refusal::UnknownToken => {
@@ -144,7 +144,7 @@ pub(super) fn denied_watch(refusal: auth::Refusal) -> &'static str {
     }
 }
 
-/// What v3's users and roles forbid, or are refused.
+/// The status for an error of v3 authentication, authorization or user management.
 pub(super) fn of_auth(refusal: auth::Refusal) -> Status {
     use Code::{FailedPrecondition, InvalidArgument};
     use auth::Refusal;
@@ -182,7 +182,7 @@ pub(super) fn of_auth(refusal: auth::Refusal) -> Status {
     Status::new(code, text)
 }
 
-/// What keeps the replica from carrying a request out.
+/// The status for a failure of the replica.
 pub(super) fn of_replica(failure: Failure) -> Status {
     let (code, text) = match failure {
         Failure::Timeout => (Code::Unavailable, "etcdserver: request timed out"),

@@ -11,7 +11,7 @@ use crate::http::{Body, Headers, Response};
 use crate::json;
 use crate::proto::{self, Declared, Header};
 
-/// How a client speaks.
+/// The wire format of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::api) enum Format {
     /// Protobuf over HTTP/2.
@@ -35,7 +35,7 @@ impl Format {
         let Some(given) = self.metadata(headers, "grpc-timeout") else { return Ok(None) };
         let timeout = grpc::timeout(given);
         if timeout.is_some() || (self == Self::Json && given.is_empty()) {
-            // To the gateway no time is no limit.
+            // For the gateway, a zero or empty timeout means no timeout.
             return Ok(timeout.filter(|time| self == Self::Grpc || !time.is_zero()));
         }
         let given = String::from_utf8_lossy(given);
@@ -55,10 +55,10 @@ impl Format {
         }
     }
 
-    /// The messages that came with a streaming call: to the gateway as many as there are documents.
+    /// The messages in a streaming call's initial body. For the gateway, each JSON document is one.
     pub(super) fn read_all<M: Declared + Default>(self, body: &Bytes) -> Result<Vec<M>, Status> {
         match self {
-            // Each comes by itself, to `Exchange::on_message`.
+            // gRPC messages arrive one by one, through `Exchange::on_message`.
             Self::Grpc => Ok(Vec::new()),
             Self::Json => {
                 json::read_all(body).map_err(|text| Status::new(Code::InvalidArgument, text))
@@ -66,7 +66,7 @@ impl Format {
         }
     }
 
-    /// The messages that come later in one piece: what a socket carries may be several documents, or none.
+    /// Decodes a later message of a stream. A WebSocket message may hold any number of JSON documents.
     pub(super) fn read_more<M: Declared + Default>(
         self,
         message: &Bytes,
@@ -84,7 +84,7 @@ impl Format {
         })
     }
 
-    /// How many operations and conditions a transaction holds at least, before it is read.
+    /// A lower bound of a transaction's operations and comparisons, computed without decoding it.
     pub(super) fn operations_min(self, body: &[u8]) -> Result<usize, Status> {
         match self {
             Self::Grpc => proto::operations(body).ok_or_else(|| {
@@ -95,7 +95,7 @@ impl Format {
         }
     }
 
-    /// How long the request is as protobuf, which is how the gateway hands it on.
+    /// The size of the request as protobuf, the form in which etcd's gateway forwards it.
     pub(super) fn message_bytes(
         self,
         body: &Bytes,
@@ -113,7 +113,7 @@ impl Format {
         Ok(bytes)
     }
 
-    /// The answer that a call succeeded, with what it says.
+    /// The response to a successful call.
     pub(super) fn succeeded(self, body: Body) -> Response {
         match self {
             Self::Grpc => grpc::respond(body),
@@ -121,7 +121,7 @@ impl Format {
         }
     }
 
-    /// The answer that a call failed.
+    /// The response to a failed call.
     pub(in crate::api) fn failed(self, status: &Status) -> Response {
         match self {
             Self::Grpc => status.response(),
@@ -139,7 +139,7 @@ impl Format {
         Body::Full(out.freeze())
     }
 
-    /// Appends a message of an answer that has several: to the gateway each is a line.
+    /// Appends one message of a streamed response. For the gateway, each is one line.
     pub(super) fn put_streamed(self, out: &mut BytesMut, message: &impl Declared) {
         if self == Self::Grpc {
             return put_framed(out, message);

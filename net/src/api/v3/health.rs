@@ -49,7 +49,7 @@ pub(super) fn list(
 #[derive(Debug)]
 struct Watch {
     stream: Stream,
-    /// None once it is told.
+    /// The status to send. None once it is sent.
     status: Option<i32>,
     newest: i32,
     /// When to check again. None for an unknown service.

@@ -1,7 +1,7 @@
-//! `LeaseKeepAlive`: each message keeps a lease alive, and is answered in its turn.
+//! `LeaseKeepAlive`: each message renews a lease, and the responses keep the order of the requests.
 //!
-//! A client has one such stream for all its leases. So several questions are open at a time; what is
-//! answered waits for those before it, and no further message is taken while too much waits.
+//! A client uses one stream for all its leases, so several renewals are in flight at a time. A
+//! result waits for those before it, and no further message is read while too many are pending.
 
 use std::collections::VecDeque;
 
@@ -19,9 +19,9 @@ use crate::http::Request;
 use crate::proto::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use crate::websocket;
 
-/// Leases that are asked about and not told.
+/// The most renewals per stream whose responses have not been sent.
 const OPEN_MAX: usize = 128;
-/// What each of them takes, with its answer.
+/// The memory of one pending renewal, with its response.
 const RENEWAL_BYTES: usize = 256;
 
 /// A stream of messages that keep leases alive.
@@ -31,9 +31,9 @@ const RENEWAL_BYTES: usize = 256;
 #[derive(Debug)]
 struct KeepAlives {
     stream: Stream,
-    /// What the client shows of who he is.
+    /// The client's credential.
     credential: Credential,
-    /// They came together with the first one, and were not asked about yet.
+    /// Lease IDs that were received, but not yet submitted to the replica.
     waiting: VecDeque<i64>,
     open: VecDeque<Renewal>,
     told: u32,
@@ -46,7 +46,7 @@ struct KeepAlives {
 #[derive(Debug)]
 struct Renewal {
     id: i64,
-    /// The seconds that it has now, or why the stream ends.
+    /// The remaining TTL in seconds, or the error that ends the stream.
     answer: Option<Result<i64, Status>>,
 }
 
@@ -110,7 +110,8 @@ impl Exchange for KeepAlives {
                 self.stream.count_received(more.len(), &message, view);
                 self.waiting.extend(more.iter().map(|it: &LeaseKeepAliveRequest| it.id));
             }
-            // As the end of the body (etcd): what was asked before it is answered.
+            // As in etcd, invalid JSON counts as the end of the body. Earlier requests get their
+            // responses.
             Err(_) if self.stream.format == Format::Json => return self.on_end(view),
             Err(status) => return self.stream.end(Err(status), view),
         }
@@ -179,7 +180,7 @@ impl Exchange for KeepAlives {
 }
 
 impl KeepAlives {
-    /// Asks about as many leases as there is room for.
+    /// Submits waiting renewals, up to `OPEN_MAX` pending ones.
     fn ask(&mut self, view: View<'_>) -> Outcome {
         let room = OPEN_MAX.saturating_sub(self.open.len()).min(self.waiting.len());
         let ids = self.waiting.drain(..room);
@@ -194,7 +195,7 @@ impl KeepAlives {
         questions.fold(Outcome::Wait, Outcome::then)
     }
 
-    /// Whether everything was told that will ever be asked.
+    /// Whether the client has finished sending, and all responses are sent.
     fn is_over(&self) -> bool {
         self.is_complete && self.open.is_empty() && self.waiting.is_empty()
     }

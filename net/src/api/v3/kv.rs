@@ -44,7 +44,7 @@ pub(super) fn transaction(
     call: Context<'_>,
 ) -> Next<proto::TxnResponse> {
     let ops_max = call.view.options.v3.txn_ops_max;
-    // An operation may be two bytes, and takes a hundred once it is read.
+    // Checked before decoding: an operation may take two bytes on the wire, and a hundred in memory.
     if call.format.operations_min(request.body)? > parse::operations_max(ops_max) {
         return Err(Nonsense::TooManyOps.into());
     }
@@ -66,8 +66,8 @@ pub(super) fn compact(
     ask(Question::Write(Body::V3(Write::Compact { revision, physical })), answer)
 }
 
-/// A change, if the entry that etcd would make of it is not too large: the message within an
-/// `InternalRaftRequest`, beside a header with a 64-bit id.
+/// Submits a write, unless etcd's log entry for it would be too large. That entry is an
+/// `InternalRaftRequest` with the message and a header with a 64-bit ID.
 fn write<R: 'static>(change: Write, message_bytes: usize, call: Context<'_>) -> Next<R> {
     if message_bytes + ENVELOPE_BYTES > call.view.options.request_bytes_max {
         return Err(Nonsense::TooLarge.into());
@@ -75,7 +75,7 @@ fn write<R: 'static>(change: Write, message_bytes: usize, call: Context<'_>) -> 
     ask(Question::Write(Body::V3(change)), answer)
 }
 
-/// What the store has answered, written from its records.
+/// Encodes the response directly from the store's records.
 fn answer<R>(reply: Replied, call: Context<'_>) -> Next<R> {
     let Content::V3(Ok(answer)) = reply? else { unasked() };
     let header = call.header_at(answer.revision());

@@ -13,10 +13,10 @@ use crate::proto::{self, Header, Lease};
 
 /// The longest time that a lease is granted, in seconds (etcd).
 const TTL_MAX: i64 = 9_000_000_000;
-/// What is told of a lease that does not exist.
+/// The TTL that is reported for a lease that does not exist.
 const TTL_OF_NONE: i64 = -1;
 
-/// Whatever is too short, even what is no time at all, becomes the shortest time.
+/// A TTL that is too short, even zero or negative, is raised to the minimum.
 pub(super) fn grant(
     request: Unread<'_, proto::LeaseGrantRequest>,
     _: Context<'_>,

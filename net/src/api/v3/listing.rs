@@ -1,8 +1,8 @@
-//! `RangeStream`: a range of any length, told bit by bit.
+//! `RangeStream`: streams a range of any size.
 //!
-//! The keys are counted first, as the range's read point demands; that also fixes the revision. They
-//! are then read from the store as the client's stream has room: whoever stops reading costs a place
-//! in the key index.
+//! The keys are first counted with the requested consistency, which also fixes the revision. They
+//! are then read from the store as the client's stream has room, so a client that stops reading
+//! costs only a cursor into the key index.
 
 use bytes::BytesMut;
 use quorra_core::replica::{self, Read, Reply, Response as Content};
@@ -20,7 +20,7 @@ use crate::grpc::{Code, Status};
 use crate::http::Request;
 use crate::proto::{self, Header, RangeEnd};
 
-/// Keys that are visited each time when the client's stream has room.
+/// The most keys that one pull visits.
 const VISITS_MAX: usize = 2_000;
 /// Keys in the first message at most (etcd); each has room for twice as many as the one before.
 const FIRST_KEYS_MAX: usize = 10;
@@ -29,7 +29,7 @@ const FIRST_KEYS_MAX: usize = 10;
 struct Listing {
     stream: Stream,
     range: Range,
-    /// By which its client was judged.
+    /// The auth revision at which the client was authorized.
     rules: Option<u64>,
     /// Once the keys are counted.
     counted: Option<Counted>,
@@ -37,15 +37,15 @@ struct Listing {
 
 #[derive(Debug)]
 struct Counted {
-    /// Behind all keys.
+    /// The fields that only the last message has.
     end: RangeEnd,
     revision: i64,
     scan: Scan,
-    /// Keys that are not told yet.
+    /// The number of keys that remain to be read.
     left: u64,
-    /// Records that wait for others, so that they make a message together.
+    /// The records collected for the next message.
     gathered: Records,
-    /// So many at most.
+    /// The most records in the next message.
     gathered_max: usize,
 }
 
@@ -151,7 +151,7 @@ impl Exchange for Listing {
 }
 
 impl Listing {
-    /// What was counted is not to be shown.
+    /// Ends the stream, because the state in which the keys were counted is fenced or was replaced.
     fn give_up(&self, view: View<'_>) -> Outcome {
         self.stream.end(Err(errors::of_replica(replica::Failure::LeaderChanged)), view)
     }
@@ -173,8 +173,8 @@ impl Listing {
     }
 }
 
-/// The records of one message. Messages follow each other in the order of keys, whatever the target;
-/// within each it counts (etcd).
+/// Sorts the records of one message. As in etcd, the sort target applies only within a message, and
+/// the messages are in key order.
 fn sorted(records: Records, target: SortTarget) -> Records {
     if target == SortTarget::Key {
         return records;
@@ -185,8 +185,10 @@ fn sorted(records: Records, target: SortTarget) -> Records {
 }
 
 impl Counted {
-    /// Gathers records until they make a message; false if there is no time for more of them. None if
-    /// there are fewer than were counted: a snapshot has put another state in the place of a wrong one.
+    /// Collects records, and returns whether they complete a message; false if the visit budget ran
+    /// out first.
+    ///
+    /// None if there are fewer than were counted, because a snapshot has replaced a diverged state.
     fn gather(&mut self, store: &v3::Store, bytes: usize, range: &Range) -> Option<bool> {
         let Self { scan, left, gathered, gathered_max, .. } = self;
         if *left == 0 {

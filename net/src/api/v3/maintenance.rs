@@ -1,4 +1,4 @@
-//! The calls of `Maintenance`: how the member is, and what operators do about it.
+//! The unary calls of the `Maintenance` service.
 
 use quorra_core::identity::MemberId;
 use quorra_core::replica::{Read, Request as Question, Response as Content};
@@ -19,8 +19,8 @@ pub(super) fn status(
     call.answer(proto::StatusResponse { header: call.header(), ..member_status(call.view) })
 }
 
-/// Sizes are told in whole pages, as of etcd's file: monitoring divides by them. All of it is in use:
-/// there is nothing to defragment.
+/// Sizes are reported in whole pages like those of etcd's file, and are never zero, because
+/// monitoring divides by them. The whole size is in use: there is nothing to defragment.
 fn member_status(view: View<'_>) -> proto::StatusResponse {
     const PAGE_BYTES: u64 = 4096;
     let pages = |bytes: u64| bytes.div_ceil(PAGE_BYTES).max(1) * PAGE_BYTES;
@@ -66,8 +66,7 @@ fn member_status(view: View<'_>) -> proto::StatusResponse {
     }
 }
 
-/// Nothing is ever so scattered here that somebody would have to wait for order. The answer does
-/// not even say who gives it (as in etcd).
+/// Does nothing, because the storage needs no defragmentation. As in etcd, the response has no header.
 pub(super) fn defragment(
     request: Unread<'_, proto::DefragmentRequest>,
     call: Context<'_>,
@@ -76,7 +75,7 @@ pub(super) fn defragment(
     call.answer(proto::DefragmentResponse { header: None })
 }
 
-/// One of no kind is neither raised nor disarmed.
+/// Activating or deactivating an alarm of type `NONE`, or of an unknown type, does nothing.
 pub(super) fn alarm(
     request: Unread<'_, proto::AlarmRequest>,
     call: Context<'_>,
@@ -110,8 +109,8 @@ pub(super) fn alarm(
     })
 }
 
-/// etcd's covers its whole file, whose layout differs from release to release; this one covers the
-/// history. Both can only be compared among members.
+/// etcd hashes its whole database file, whose layout differs between releases. This hash covers the
+/// key history. Both are useful only for comparing members.
 pub(super) fn hash(
     request: Unread<'_, proto::HashRequest>,
     _: Context<'_>,

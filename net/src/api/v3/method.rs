@@ -1,4 +1,4 @@
-//! What there is to know of a method: a row of the table in module `services`.
+//! The description of a method: one row of the table in module `services`.
 
 use std::fmt;
 
@@ -24,17 +24,17 @@ pub(super) struct Service {
 pub(super) struct Method {
     pub(super) name: &'static str,
     pub(super) handler: &'static dyn Handler,
-    /// Where the gateway has it, below `/v3`.
+    /// Its gateway paths, below `/v3`.
     pub(super) paths: &'static [&'static str],
-    /// It changes something if it succeeds: no page of a foreign origin may call it.
+    /// It changes state if it succeeds, so cross-origin calls are refused.
     pub(super) changes: bool,
     pub(super) is_on_learners: bool,
     /// An operator needs it to find out why a member refuses clients, and it shows no keys.
     pub(super) is_diagnostic: bool,
-    /// What it takes to be told what a unary method knows without the replica, which judges all
-    /// that it is asked by itself.
+    /// The permission needed if a unary method responds without a request to the replica. The
+    /// replica authorizes the requests that it gets by itself.
     pub(super) need: Option<&'static Need>,
-    /// Who lacks that is told so, whatever is wrong with the request (etcd).
+    /// A missing permission is reported even if the request is also invalid, as in etcd.
     pub(super) tells_rights_first: bool,
     /// Where the time of a unary call is counted, beside the method's own histogram.
     pub(super) histogram: Option<fn(&Requests, Code) -> &Histogram>,
@@ -68,7 +68,7 @@ pub(super) enum Flow {
 pub(in crate::api) struct Route {
     pub(super) service: &'static Service,
     pub(super) method: &'static Method,
-    /// Where it stands among all methods, and is counted.
+    /// The method's index among all methods, which is also its index in the metrics.
     pub(super) place: usize,
     pub(super) format: Format,
 }
@@ -85,7 +85,8 @@ impl Route {
     }
 }
 
-/// A method that changes nothing. Unless more is said it is for gRPC, for voters and for `root`.
+/// A read-only method. By default it has no gateway path, is refused by learners, and needs the
+/// role `root`.
 pub(super) const fn reads(name: &'static str, handler: &'static dyn Handler) -> Method {
     Method {
         name,

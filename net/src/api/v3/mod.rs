@@ -1,9 +1,9 @@
-//! The v3 API: what a call asks, and how its answer is told.
+//! The v3 API: parses calls and encodes their responses.
 //!
-//! A call comes over gRPC or, as JSON, by the gateway; `Format` is all the difference. It is
-//! parsed into a question that cannot be nonsense (module `parse`), and its answer is written from
-//! what the store hands out. Every error has its code and its text in one place (`errors`).
-//! Module `services` is the table of all methods, and `unary` shows how one is written.
+//! A call arrives over gRPC, or as JSON through the gateway; only `Format` differs. Module `parse`
+//! validates it and builds the request to the replica, and the response is encoded from the store's
+//! result. Module `errors` has the code and text of every error. Module `services` is the table of
+//! all methods, and `unary` shows how to write one.
 
 mod admin;
 mod auth;
@@ -77,7 +77,7 @@ pub(crate) fn describe(
     Some((route.service.name, route.method.name, route.changes(), credential))
 }
 
-/// What keeps a request from being carried out, in etcd's words.
+/// etcd's error message for a failure.
 pub(super) fn text_of(failure: quorra_core::replica::Failure) -> String {
     errors::of_replica(failure).message.into()
 }

@@ -90,7 +90,7 @@ fn route(request: &Request, rest: &str, view: View<'_>) -> Result<Begun, Status>
             let query = String::from_utf8_lossy(request.query.as_deref().unwrap_or_default());
             let urls: Vec<_> = query.split(',').map(String::from).collect();
             let peer_urls = peer_urls::checked(&urls).map_err(|_| denied())?;
-            // Comparing proofs of the tickets keeps the time from telling anything about them.
+            // Comparing MACs of the tickets, instead of the tickets, prevents timing attacks.
             let shown = key.prove(&[shown.as_bytes()]);
             let is_valid = |period| key.accepts(&[ticket(&peer_urls, period).as_bytes()], &shown);
             if !names_all(identity, &peer_urls) || !(period - 1..=period + 1).any(is_valid) {

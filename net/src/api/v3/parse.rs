@@ -1,7 +1,7 @@
-//! From the wire's requests, which may be nonsense, to the core's, which cannot.
+//! Validates wire requests and converts them to the core's types, which cannot be invalid.
 //!
-//! Rules are checked in etcd's order (reference, sections 5.2 to 5.6), because the first that is
-//! broken is the one that the client hears of.
+//! Rules are checked in etcd's order (reference, sections 5.2 to 5.6), because the client sees only
+//! the first violation.
 
 use bytes::Bytes;
 use prost::Message;
@@ -14,17 +14,17 @@ use quorra_core::store::v3::{
 use super::errors::Nonsense;
 use crate::proto;
 
-/// Less than the version of any key, and of none.
+/// Less than the version of any key, even an absent one.
 const NO_VERSION: i64 = -1;
 
-/// A range, and whether the local store may answer it.
+/// A range, and whether it is serializable.
 pub(super) fn range(request: proto::RangeRequest) -> Result<(Range, bool), Nonsense> {
     let serializable = request.serializable;
     let range = range_within(request)?;
     Ok((Range { revision: range.revision.max(0), ..range }, serializable))
 }
 
-/// A range of a transaction, where a negative revision is not the present (etcd).
+/// A range inside a transaction. As in etcd, a negative revision does not mean the current one there.
 fn range_within(request: proto::RangeRequest) -> Result<Range, Nonsense> {
     let interval = interval(request.key, request.range_end)?;
     let (order, target) = sorting(request.sort_order, request.sort_target)?;
@@ -86,7 +86,7 @@ pub(super) fn delete_range(request: proto::DeleteRangeRequest) -> Result<DeleteR
     Ok(DeleteRange { interval, previous: request.prev_kv })
 }
 
-/// A transaction: sizes and operations depth first, then the rule of keys written twice.
+/// Parses a transaction. Sizes and operations are checked first, depth first, and then duplicate keys.
 pub(super) fn transaction(request: proto::TxnRequest, ops_max: usize) -> Result<Txn, Nonsense> {
     if operations(&request) > operations_max(ops_max) {
         return Err(Nonsense::TooManyOps);
@@ -96,8 +96,8 @@ pub(super) fn transaction(request: proto::TxnRequest, ops_max: usize) -> Result<
     Ok(parsed)
 }
 
-/// A write as it stands in etcd's log: a put, a removal or a transaction, of which the others are empty.
-/// None if it is none that could have been asked.
+/// Decodes a write from etcd's WAL: a put, a delete or a transaction, with the other two empty.
+/// None if it is not a valid request.
 #[must_use]
 pub fn logged_write([put_text, removal, txn]: [Bytes; 3]) -> Option<Write> {
     if !put_text.is_empty() {
@@ -109,13 +109,13 @@ pub fn logged_write([put_text, removal, txn]: [Bytes; 3]) -> Option<Write> {
     list(Message::decode(txn).ok()?, usize::MAX, usize::MAX).ok().map(Write::Txn)
 }
 
-/// How many operations and conditions there may be in all: whatever a single level may hold.
+/// The limit on operations and comparisons across all nesting levels. It always admits one full level.
 pub(super) fn operations_max(ops_max: usize) -> usize {
     limits::TXN_OPS_IN_ALL_MAX.max(ops_max.saturating_mul(3))
 }
 
-/// For how many operations a condition over many keys counts: each looks at all of them, before anything else
-/// can be written.
+/// How many operations a comparison over a range counts as. It visits every key, and blocks other
+/// writes meanwhile.
 const WIDE_CONDITION: usize = 16;
 
 /// How many operations and conditions there are, with those of the transactions within.
@@ -131,8 +131,8 @@ fn operations(request: &proto::TxnRequest) -> usize {
     request.compare.iter().map(weight).sum::<usize>() + ops.sum::<usize>()
 }
 
-/// Whether a transaction only reads; if so, whether the local store may answer it. A transaction
-/// within counts as a change, whatever it holds (as in etcd).
+/// None if a transaction may write; otherwise whether it is serializable. As in etcd, a nested
+/// transaction always counts as a write.
 pub(super) fn read_only(request: &proto::TxnRequest) -> Option<bool> {
     let mut serializable = true;
     for op in request.success.iter().chain(&request.failure) {
@@ -142,7 +142,8 @@ pub(super) fn read_only(request: &proto::TxnRequest) -> Option<bool> {
     Some(serializable)
 }
 
-/// One level; a transaction within may have what the longest list leaves of `ops_max`.
+/// Parses one nesting level. The limit of a nested transaction is `ops_max` minus this level's
+/// longest list.
 fn list(request: proto::TxnRequest, ops_max: usize, depth_max: usize) -> Result<Txn, Nonsense> {
     let proto::TxnRequest { compare: compares, success, failure } = request;
     let longest = compares.len().max(success.len()).max(failure.len());
@@ -168,9 +169,11 @@ fn op(request: proto::RequestOp, ops_max: usize, depth_max: usize) -> Result<Op,
     })
 }
 
-/// A condition. A value of another kind than the target's is none: zero, or empty. etcd takes
-/// numbers without a name, too: what has an unknown target is equal to anything, and an unknown
-/// result holds for everything that has what is compared.
+/// Parses a comparison.
+///
+/// A value whose type does not match the target counts as zero or empty. Like etcd, this accepts
+/// unknown enum values: an unknown target compares as equal, and an unknown result holds whenever
+/// the compared field exists.
 fn compare(request: proto::Compare) -> Result<Compare, Nonsense> {
     use proto::{CompareTarget as Given, ComparedField as Field};
     let interval = interval(request.key, request.range_end)?;
@@ -196,7 +199,7 @@ fn compare(request: proto::Compare) -> Result<Compare, Nonsense> {
         (proto::CompareResult::GREATER, target) => (target, CompareResult::Greater),
         (proto::CompareResult::LESS, target) => (target, CompareResult::Less),
         (proto::CompareResult::NOT_EQUAL, target) => (target, CompareResult::NotEqual),
-        // An absent key has no value, but a version.
+        // An absent key has no value, so this holds only if the key exists.
         (_, CompareTarget::Value(_)) => (CompareTarget::Version(0), CompareResult::Greater),
         _ => (CompareTarget::Version(NO_VERSION), CompareResult::NotEqual),
     };
@@ -292,7 +295,7 @@ mod tests {
         }
         let deep = (0..30).fold(success(Vec::new()), |inner, _| success(vec![nested(inner)]));
         assert_eq!(transaction(deep, limits::TXN_OPS_MAX), Err(Nonsense::TooManyOps));
-        // 40 in each of 40 in each of 40: a list of 128 was never exceeded, and 65,640 keys written.
+        // Three levels of 40: no list exceeds 128, but there are 65,640 operations in total.
         let wide = (0..2).fold(success(many(40)), |inner, _| success(vec![nested(inner); 40]));
         assert_eq!(transaction(wide, limits::TXN_OPS_MAX), Err(Nonsense::TooManyOps));
     }

@@ -1,7 +1,8 @@
-//! Who a client is, and who may change what both APIs share.
+//! Identifies v3 clients, and authorizes the operations that both APIs share.
 //!
-//! Each API has users of its own, and its keys are theirs to guard. What both can change has one guard
-//! at a time, so that nobody gets round the users of one by way of the other:
+//! Each API has its own users, which protect its own keys. Cluster-wide operations are authorized
+//! by v3 auth if it is enabled, and otherwise by v2 auth, so that neither API can be used to bypass
+//! the other:
 //!
 //! | asked | nobody's users count | only v2's | v3's, and perhaps v2's |
 //! | --- | --- | --- | --- |
@@ -13,10 +14,10 @@
 //! | v2's keys | anybody | v2's rights | v2's rights, if they count |
 //! | v2's keys and users in a snapshot; its keys in `Top` | anybody | v2's role `root` | v3's role `root` |
 //!
-//! v3's users say who they are as in etcd: by a token, in the call's metadata or the gateway's
-//! `Authorization`, or by their certificate's name. The replica finds out whose it is, and judges what is
-//! asked. v2's `root` says it as in v2, by `Authorization: Basic ..`, or by his certificate. What he asks
-//! goes out on his behalf, and is judged again where it stands in the log.
+//! As in etcd, a v3 user presents a token, in the call's metadata or the gateway's `Authorization`
+//! header, or is named by the client certificate. The replica resolves the user and checks the
+//! permissions. A v2 administrator uses `Authorization: Basic ..` or a certificate, as in v2. The
+//! request is proposed in that user's name, and is authorized again when it is applied.
 
 use bytes::Bytes;
 use quorra_core::replica::{Credential, Failure, Read, Request as Question, Response as Content};
@@ -31,23 +32,23 @@ use crate::api::v2::{self, Said};
 use crate::grpc::Status;
 use crate::http::Headers;
 
-/// A question that waits until its caller is known.
+/// A request that waits until its caller is authenticated.
 #[derive(Debug)]
 pub(super) enum Held {
-    /// This member finds out whether users are switched on.
+    /// The member must catch up to learn whether authentication is enabled.
     CatchingUp { headers: Headers, credential: Credential, question: Box<Question> },
     /// The caller's password is being checked.
     Checking { caller: Caller, question: Box<Question> },
 }
 
-/// What is longer is no token, and neither is what is no text: a field may be a megabyte, and a call that
-/// goes on keeps it.
+/// Longer tokens are discarded, because a header may be a megabyte and a long-lived call keeps its
+/// token.
 pub(super) const TOKEN_BYTES_MAX: usize = 8 << 10;
 
-/// What to ask first, and what waits for that.
+/// The request to submit first, and the request that is held until its reply.
 type Next = (Question, Option<Held>);
 
-/// What a client shows of who he is.
+/// The client's token or, without one, the name in its certificate.
 pub(super) fn credential(format: Format, headers: &Headers, view: View<'_>) -> Credential {
     let authorization = match format {
         Format::Grpc => None,
@@ -59,7 +60,8 @@ pub(super) fn credential(format: Format, headers: &Headers, view: View<'_>) -> C
         return Credential::Token(text_of(token).into());
     }
     match view.identity {
-        // The gateway is a client of its own in etcd, with a certificate of its own (CVE-2018-16886).
+        // etcd's gateway connects with its own certificate, which must not authenticate its clients
+        // (CVE-2018-16886).
         Some(identity) if format == Format::Grpc || identity.is_first_hand => {
             Credential::Certificate(Bytes::copy_from_slice(identity.common_name.as_bytes()))
         }
@@ -67,30 +69,30 @@ pub(super) fn credential(format: Format, headers: &Headers, view: View<'_>) -> C
     }
 }
 
-/// What may be a token; nothing if it cannot be one.
+/// The token as text. Empty if it is too long or not UTF-8.
 pub(super) fn text_of(token: &[u8]) -> &str {
     let token = if token.len() <= TOKEN_BYTES_MAX { token } else { &[] };
     std::str::from_utf8(token).unwrap_or_default()
 }
 
-/// Whether nobody has to say who he is.
+/// Whether v3 authentication is known to be disabled, which requires that the member has caught up.
 pub(in crate::api) fn are_open(view: View<'_>) -> bool {
     !view.replica.state().v3_auth().is_enabled() && view.replica.has_caught_up()
 }
 
-/// The revision of v3's users and roles, if they count: whoever was let in by others may be let in no
-/// more.
+/// The auth revision, if v3 authentication is enabled. When it changes, earlier authorizations may
+/// no longer hold.
 pub(super) fn rules(view: View<'_>) -> Option<u64> {
     let auth = view.replica.state().v3_auth();
     auth.is_enabled().then(|| auth.revision())
 }
 
-/// What a client asks, with what he shows of who he is.
+/// Attaches the client's credential to a request.
 pub(super) fn by_client(credential: &Credential, question: Question) -> Question {
     Question::ByClient { credential: credential.clone(), request: Box::new(question) }
 }
 
-/// Begins to find out whether the caller may ask this.
+/// Begins to authorize a request.
 ///
 /// # Errors
 /// He may not.
@@ -131,7 +133,8 @@ pub(super) fn check(
     }
 }
 
-/// Whether it will be asked who has changed this: a certificate tells it also while nobody has to say.
+/// Whether a write should record its author. A certificate names one even while authentication is
+/// disabled.
 fn is_signed(credential: &Credential, question: &Question) -> bool {
     matches!(credential, Credential::Certificate(name) if !name.is_empty())
         && matches!(
@@ -152,7 +155,7 @@ fn on_behalf(caller: Caller, request: Box<Question>, view: View<'_>) -> Result<N
 }
 
 impl Held {
-    /// Goes on with what the replica said.
+    /// Continues the authorization with the replica's reply.
     ///
     /// # Errors
     /// The caller may not ask this, or it could not be found out.
@@ -177,7 +180,8 @@ impl Held {
 mod tests {
     use super::*;
 
-    /// A request of 90 KB with four thousand watches kept as many copies of a token of three megabytes.
+    /// Each watch may keep its token, so a small request with thousands of watches must not retain
+    /// a huge one.
     #[test]
     fn what_no_token_is_is_not_kept() {
         let jwt = [b'x'; 2_000];

@@ -20,7 +20,7 @@ use crate::proto::reflection::{ServerReflectionRequest, ServerReflectionResponse
 use crate::proto::*;
 use crate::statistics::{Histogram, Requests};
 
-/// What is called most stands first: paths are looked for in this order.
+/// Lookups search in this order, so the most frequently called services come first.
 static SERVICES: &[Service] = &[
     Service { name: "etcdserverpb.KV", methods: KV },
     Service { name: "etcdserverpb.Cluster", methods: CLUSTER },
@@ -38,7 +38,7 @@ static SERVICES: &[Service] = &[
 ];
 
 const KV: &[Method] = &[
-    // A learner refuses those that ask for the newest state by itself.
+    // On a learner, the replica itself refuses linearizable ranges.
     reads("Range", &Unary(kv::range))
         .at(&["/kv/range"])
         .on_learners()
@@ -154,7 +154,7 @@ const ELECTION: &[Method] = &[
     changes("Resign", &Unary(contest::resign)).at(&["/election/resign"]),
 ];
 
-/// etcd has none. Its two versions differ in nothing but their names.
+/// etcd has no reflection service. Its two versions differ only in their names.
 const REFLECTION: &[Method] = &[reads(
     "ServerReflectionInfo",
     &lasting::<ServerReflectionRequest, ServerReflectionResponse>(BidiStream, |stream, _, _| {
@@ -281,7 +281,7 @@ mod tests {
         }
     }
 
-    /// The name of a message that is as the contract says, with all that it holds.
+    /// Asserts that a message and its nested types match the contract, and returns its name.
     fn checked(message: &Descriptor, contract: &Value, seen: &mut BTreeSet<String>) -> String {
         let name = format!("{}.{}", message.package, message.name);
         if !seen.insert(name.clone()) {

@@ -1,11 +1,11 @@
-//! `Snapshot`: the state as etcd's file, told as its reader takes it.
+//! `Snapshot`: streams the state as an etcd snapshot file.
 //!
-//! The file is that of one moment, and it is made while it is taken ([`Export`]). Until it is
-//! complete, no compaction can let go of what it needs. So whoever takes it too slowly is given up
-//! as soon as somebody else waits for that.
+//! The file shows one point in time, and is generated while the client downloads it ([`Export`]).
+//! The download blocks compaction of the history that it needs. If a compaction is waiting, a very
+//! slow download is aborted.
 //!
-//! While only v2's users count, anybody may take a snapshot: then v2's keys and users are in it only for
-//! v2's `root`.
+//! While only v2 authentication is enabled, any client may take a snapshot. It then includes the v2
+//! keys and users only if the caller has the v2 role `root`.
 
 use bytes::{Bytes, BytesMut};
 use quorra_core::raft::Position;
@@ -25,27 +25,28 @@ use crate::proto::{self, SnapshotResponse};
 
 /// The length of a part, but for the last ones (etcd).
 const PART_BYTES: usize = 32 << 10;
-/// How often it is tried to begin one, while that cannot be.
+/// How often to retry starting the export while that is not possible.
 const TRY_INTERVAL: Duration = Duration::from_millis(20);
-/// How often it is looked whether its pin was revoked.
+/// How often to check whether the export's pin was revoked.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// What has to be taken for the pin to be extended.
+/// How much the client must download for the pin to be extended.
 const TAKEN_BYTES_MIN: u64 = 1 << 20;
 
 #[derive(Debug)]
 struct Snapshot {
     stream: Stream,
-    /// By which the caller was judged, once he was; see [`rights::rules`].
+    /// The auth revision at which the caller was authorized; see [`rights::rules`].
     rules: Option<u64>,
-    /// He may have it.
+    /// The caller is authorized.
     is_permitted: bool,
-    /// Who he is to v2, if that matters, with the hash of the users and roles that say so.
+    /// The v2 caller, and the hash of the v2 users and roles at that time. Set while only v2
+    /// authentication is enabled.
     v2_caller: Option<(Caller, u64)>,
-    /// Once it has begun.
+    /// None until the export has begun.
     export: Option<Export>,
-    /// The whole file was told; its checksum was not.
+    /// The whole file was sent, and only its checksum remains.
     is_told: bool,
-    /// Since the pin was extended.
+    /// The bytes sent since the pin was last extended.
     taken_bytes: u64,
     next_look: Instant,
 }
@@ -66,7 +67,7 @@ pub(super) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun 
         taken_bytes: 0,
         next_look: view.now.monotonic + TRY_INTERVAL,
     };
-    // What clients have seen before a restart is part of it.
+    // Catch up first, so that the snapshot includes what clients saw before a restart.
     let mut question = replica::Request::Read(Read::CaughtUp);
     if !rights::are_open(view) {
         question = rights::by_client(&rights::credential(format, &request.headers, view), question);
@@ -86,7 +87,7 @@ pub(super) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun 
     (Outcome::Ask(Box::new(question)), Some(Box::new(snapshot)))
 }
 
-/// Whether v2's users count, and v3's do not.
+/// Whether v2 authentication is enabled and v3 authentication is not.
 fn is_guarded_by_v2(view: View<'_>) -> bool {
     let state = view.replica.state();
     state.v2().auth().is_enabled() && !state.v3_auth().is_enabled()
@@ -99,7 +100,7 @@ impl Exchange for Snapshot {
             Ok(Content::Authenticated(false)) => {
                 self.stream.end(Err(errors::Denial::WrongPassword.into()), view)
             }
-            // v3's users may have been switched on while his password was checked.
+            // v3 authentication may have been enabled during the password check.
             Ok(Content::Authenticated(true)) => Outcome::Ask(Box::new(rights::by_client(
                 &Credential::None,
                 replica::Request::Read(Read::CaughtUp),
@@ -195,8 +196,8 @@ impl Exchange for Snapshot {
 }
 
 impl Snapshot {
-    /// What the caller may have. That is of now, however long ago he asked: none if the users and roles
-    /// that he was judged by have changed.
+    /// The stores that the caller may export now. None if users or roles have changed since the
+    /// caller was authorized.
     fn scope(&self, view: View<'_>) -> Option<Scope> {
         if rights::rules(view).is_some_and(|rules| self.rules != Some(rules)) {
             return None;
@@ -209,7 +210,7 @@ impl Snapshot {
         Some(if auth.permits_administration(caller) { Scope::Both } else { Scope::V3 })
     }
 
-    /// Whether it may go on although others wait for its end.
+    /// Checks periodically whether the download must be aborted because it blocks a compaction.
     fn look(&mut self, view: View<'_>) -> Result<(), Status> {
         if self.next_look > view.now.monotonic {
             return Ok(());

@@ -1,8 +1,8 @@
-//! What streaming calls have in common: how an answer begins, goes on and ends.
+//! What streaming calls share: starting, continuing and ending the response.
 //!
-//! It begins with the first thing that is said: until then a client of the gateway sees nothing, not
-//! even a status (as in etcd). It is pulled ([`Body::Pulled`]), so that whoever reads slowly costs
-//! nothing but his call.
+//! The response starts with its first message. As in etcd, a gateway client sees nothing before
+//! that, not even a status. The body is pulled ([`Body::Pulled`]), so no data piles up for a slow
+//! client.
 
 use std::cell::Cell;
 
@@ -22,8 +22,8 @@ use crate::http::{Body, Headers, Request, Response};
 use crate::json;
 use crate::proto::Declared;
 
-/// So many looks in a row that find no leader end a stream that wants one. A member that reaches no
-/// quorum is not waiting for an election, and needs one look less.
+/// A stream that requires a leader ends after this many consecutive checks without one. A member
+/// that reaches no quorum expects no election, and needs one check less.
 const LOOKS_WITHOUT_LEADER_MAX: u32 = 3;
 
 /// How long a stalled member waits before it refuses a watch. Some clients open the next one at once.
@@ -35,7 +35,7 @@ pub(super) struct Lasting {
     begin: fn(Stream, &Request, View<'_>) -> Begun,
 }
 
-/// One that takes `Q` and gives `R`.
+/// A handler with the request type `Q` and the response type `R`.
 pub(super) const fn lasting<Q: Declared, R: Declared>(
     flow: Flow,
     begin: fn(Stream, &Request, View<'_>) -> Begun,
@@ -66,18 +66,18 @@ impl Handler for Lasting {
 #[derive(Debug)]
 pub(super) struct Stream {
     pub(super) format: Format,
-    /// The method's place among those that are counted.
+    /// The method's index in the metrics.
     place: usize,
     began: Instant,
     traced: Traced,
-    /// It was counted what came of it.
+    /// The call's result is recorded in the metrics.
     is_counted: Cell<bool>,
     /// Its answer has begun.
     speaks: bool,
     /// A message was announced and is not complete, so no line with an error can follow.
     pub(super) is_within_message: bool,
     deadline: Option<Instant>,
-    /// For a client that wants to know when there is no leader (`hasleader`).
+    /// The periodic leader check, if the client requires a leader (`hasleader`).
     lookout: Option<Lookout>,
     pub(super) is_go_client: bool,
 }
@@ -89,7 +89,7 @@ struct Lookout {
 }
 
 impl Stream {
-    /// A call that begins.
+    /// Checks a new call, and opens its stream.
     ///
     /// # Errors
     /// The whole answer, if it is refused.
@@ -122,7 +122,7 @@ impl Stream {
         })
     }
 
-    /// The same for a call that is answered at once: nobody looks for a leader meanwhile.
+    /// Disables the periodic leader check, for a call with a single response.
     pub(super) fn without_lookout(self) -> Self {
         Self { lookout: None, ..self }
     }
@@ -202,7 +202,7 @@ impl Stream {
         Outcome::Respond(Response { body, ..self.format.failed(status) })
     }
 
-    /// Nobody will hear more of it: if it is not over, its client has gone.
+    /// Counts the call as canceled by its client, unless its result is already recorded.
     pub(super) fn left(&self, view: View<'_>) -> Left {
         if !self.is_counted.get() {
             self.count(Code::Canceled, view);
@@ -221,7 +221,7 @@ impl Stream {
         self.traced.end(code, self.took(view), view);
     }
 
-    /// There is something to say: it will be pulled.
+    /// Signals that there is data to pull. The first time, this starts the response.
     pub(super) fn speak(&mut self) -> Outcome {
         if std::mem::replace(&mut self.speaks, true) {
             return Outcome::Speak;
@@ -232,7 +232,7 @@ impl Stream {
         })
     }
 
-    /// The call is over.
+    /// Ends the call with this result.
     pub(super) fn end(&self, ended: Result<(), Status>, view: View<'_>) -> Outcome {
         self.count(ended.as_ref().map_or_else(|status| status.code, |()| Code::Ok), view);
         match (ended, self.format) {
@@ -254,7 +254,7 @@ impl Stream {
         self.deadline.into_iter().chain(lookout).min()
     }
 
-    /// Time has passed.
+    /// Checks the client's deadline and, if one is required, the leader.
     ///
     /// # Errors
     /// Why the call must end, if it must.

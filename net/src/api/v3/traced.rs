@@ -1,4 +1,4 @@
-//! A call's span, from its beginning to its end. Without a tracer it is an empty word.
+//! The tracing span of a call. Without a tracer it costs only a null pointer.
 
 use quorra_core::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::trace::Span;
 pub(super) struct Traced(Option<Box<Span>>);
 
 impl Traced {
-    /// A call begins.
+    /// Starts the span, if the call is sampled.
     pub(super) fn begin(route: Route, headers: &Headers, view: View<'_>) -> Self {
         Self(view.statistics.requests.tracer.as_ref().and_then(|tracer| {
             let Route { service, method, format, .. } = route;
@@ -23,7 +23,7 @@ impl Traced {
         }))
     }
 
-    /// It has ended like this.
+    /// Ends the span with the call's status code and duration.
     pub(super) fn end(&self, code: Code, took: Duration, view: View<'_>) {
         if let (Some(span), Some(tracer)) = (&self.0, &view.statistics.requests.tracer) {
             tracer.end(span, code, took);

@@ -1,8 +1,8 @@
-//! What a unary method is written with.
+//! The building blocks of unary methods.
 //!
-//! It is one function, whose signature names both messages. It reads its request, and answers or
-//! asks the replica; beside a question stands what is to be made of the reply. Formats, rights,
-//! deadlines and counting are none of its business (module `call`).
+//! A method is one function, whose signature names both message types. It decodes its request, and
+//! either responds or submits a request to the replica with a continuation for the reply. Module
+//! `call` handles formats, permissions, deadlines and metrics.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -16,7 +16,7 @@ use crate::grpc::Status;
 use crate::http::Body;
 use crate::proto::{Declared, Header, ResponseHeader};
 
-/// A request that should be a `Q`.
+/// A request body that has not been decoded into a `Q` yet.
 pub(super) struct Unread<'a, Q> {
     pub(super) body: &'a Bytes,
     format: Format,
@@ -38,7 +38,7 @@ impl<'a, Q: Declared + Default> Unread<'a, Q> {
 pub(super) struct Context<'a> {
     pub(super) format: Format,
     pub(super) view: View<'a>,
-    /// In which the replica has replied; zero before it has.
+    /// The Raft term of the replica's reply, or zero before the first reply.
     pub(super) term: u64,
 }
 
@@ -58,19 +58,19 @@ impl Context<'_> {
     }
 }
 
-/// How a call goes on whose answer is an `R`, or why it fails.
+/// The next step of a call with the response type `R`, or its error.
 pub(super) type Next<R> = Result<(Sequel, PhantomData<R>), Status>;
 
-/// How any call goes on.
+/// The next step of a call, without its response type.
 pub(super) enum Sequel {
     Ask(Question, Box<dyn Then>),
     Answer(Body),
 }
 
-/// The replica's reply, or what it or the store has against the question.
+/// The replica's reply, or the status for an error of the replica or the store.
 pub(super) type Replied = Result<Content, Status>;
 
-/// Makes something of a reply. One that has kept nothing takes no allocation.
+/// The continuation that handles a reply. Boxing one that captures nothing does not allocate.
 pub(super) trait Then: FnOnce(Replied, Context<'_>) -> Result<Sequel, Status> {}
 
 impl<F: FnOnce(Replied, Context<'_>) -> Result<Sequel, Status>> Then for F {}
@@ -95,7 +95,7 @@ pub(super) fn written<R>(body: Body) -> Next<R> {
     Ok((Sequel::Answer(body), PhantomData))
 }
 
-/// For a reply of another kind than the question has.
+/// Panics, for a reply whose type does not match the request.
 #[track_caller]
 pub(super) fn unasked() -> ! {
     unreachable!("the replica answers what it was asked")

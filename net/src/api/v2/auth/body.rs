@@ -362,7 +362,7 @@ mod tests {
         }
     }
 
-    /// A user with one role 10,000 times took gigabytes to print.
+    /// Without the limits, a user that lists one role 10,000 times would take gigabytes to print.
     #[test]
     fn lists_and_their_repetitions_have_bounds() {
         let read = |count| {

@@ -1,13 +1,12 @@
-//! `Lock` and `Election`: whoever has the oldest key below a name has it.
+//! `Lock` and `Election`: the client with the oldest key under a name holds the lock or is the leader.
 //!
-//! etcd builds both from keys, leases and watches, and so do its clients on their own; they all meet
-//! in one queue (module `queue`). Nothing here is state of the server: a lock is held as long as its
-//! key exists, by whatever way it goes.
+//! etcd builds both from keys, leases and watches, and so do its client libraries. All share one
+//! queue of keys (module `queue`). The server has no separate lock state: a lock is held until its
+//! key is deleted, by whatever means.
 //!
-//! A contender puts his key, and waits until no older one is there. **He watches only the key directly
-//! in front of his**, so that one that goes wakes one contender. A call that ends in any other way
-//! than with the prize takes its key out of the queue; so does one whose client has gone, or everybody
-//! behind it would wait for the lease to end.
+//! A contender puts its key, and waits until no older one exists. **It watches only its direct
+//! predecessor**, so each deletion wakes one contender. A call that fails, or whose client
+//! disconnects, deletes its key. Otherwise all later contenders would wait for its lease to expire.
 //!
 //! That deletion can arrive late, when a repeated call with the same lease already holds the lock. So a
 //! call deletes only the version of the key that it wrote, and a call that finds its key adopts it by
@@ -16,7 +15,7 @@
 //! A member that is stalled or cut off ends the calls that wait, but leaves their keys, as a crash would.
 //! Their clients repeat them elsewhere. Only a lease that was granted for the call is still revoked.
 //!
-//! Errors of what is asked here travel as code 2 with their usual text, as in etcd.
+//! As in etcd, errors of the underlying requests have the code `Unknown`, with their usual text.
 
 mod observe;
 mod queue;
@@ -44,16 +43,16 @@ use crate::proto::{self, Header, LeaderKey};
 pub(super) use observe::begin as observe;
 pub(super) use single::{leader, proclaim, resign, unlock};
 
-/// What a contender without a lease gets, in seconds. Nobody keeps it alive for him.
+/// The TTL in seconds of the lease for a contender that brings none. The server does not renew it.
 const TTL: u64 = 60;
-/// How often it is tried to take a key out of the queue.
+/// The number of attempts to delete an ended call's key.
 const LEAVE_TRIES: u32 = 3;
-/// Changes of the key in front that are looked at before it is asked anew who that is.
+/// How many changes of the predecessor's key are scanned before the predecessor is looked up again.
 const VISITS_MAX: usize = 1_000;
 /// A call has one watch at a time.
 const WATCH: i64 = 0;
 
-/// A contender.
+/// A `Lock` or `Campaign` call.
 #[derive(Debug)]
 struct Contender {
     stream: Stream,
@@ -68,14 +67,14 @@ struct Contender {
     key: Bytes,
     /// The revision that created the key; zero until it is known.
     created: i64,
-    /// Of the transaction that did.
+    /// The header of the transaction that entered the queue.
     header: Header,
     /// The revision at which this call wrote the key.
     written: Option<i64>,
     stage: Candidacy,
-    /// The replica knows of this call: watches are added to what was asked.
+    /// The call has an open watch request at the replica, to which later watches are added.
     is_known: bool,
-    /// On whose behalf everything is asked.
+    /// The client's credential, for the call's requests to the replica.
     credential: Credential,
 }
 
@@ -87,13 +86,13 @@ enum Candidacy {
     Entering,
     /// It existed, and is being written again.
     Adopting(Entered),
-    /// It is asked who is in front.
+    /// The predecessor is being looked up.
     Looking,
-    /// This key is in front, and has not gone before this revision.
+    /// The predecessor's key is watched, and was not deleted before this revision.
     Waiting(Interval, i64),
-    /// Nobody is in front. Is the key still there?
+    /// There is no predecessor. A read checks that the call's own key still exists.
     Confirming,
-    /// The call has nothing in the queue that is to go.
+    /// The call has no key to clean up.
     Over,
     /// The key is being taken out of the queue; so many tries are left.
     Leaving(u32),
@@ -106,7 +105,7 @@ enum Prize {
     Leadership,
 }
 
-/// Begins `Lock`: a campaign with nothing to say.
+/// Begins `Lock`, which is a campaign with an empty value.
 pub(super) fn lock(stream: Stream, request: &Request, view: View<'_>) -> Begun {
     let message = stream.format.read(&request.body).map(|proto::LockRequest { name, lease }| {
         proto::CampaignRequest { name, lease, value: Bytes::new() }
@@ -238,7 +237,8 @@ impl Exchange for Contender {
             Some(revision) => write(queue::abandon(&self.key, revision)),
             None => return Left::Nothing,
         };
-        // Whatever became of the caller: it only takes back what this call has put.
+        // The caller's permissions may be gone, so the member acts. It only undoes this call's own
+        // write.
         Left::Ask(Box::new(rights::by_client(&Credential::Known(Caller::Member), question)))
     }
 }
@@ -246,11 +246,11 @@ impl Exchange for Contender {
 /// What came of putting a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Entered {
-    /// Nobody is in front of it.
+    /// The key is the oldest in the queue.
     Wins,
     /// The same, and the key was there before this call.
     HadWon,
-    /// Somebody is in front.
+    /// An older key exists.
     Waits,
 }
 
@@ -356,8 +356,8 @@ impl Contender {
         }
     }
 
-    /// Asks who is directly in front. What this member knows is enough: it knows of the own key, and
-    /// nobody gets in front of that later.
+    /// Looks up the direct predecessor. A serializable read suffices: this member has applied the
+    /// call's own key, and no older key can appear later.
     fn look(&mut self, view: View<'_>) -> Outcome {
         self.stage = Candidacy::Looking;
         let range = queue::before(&self.name, self.created);
@@ -380,7 +380,7 @@ impl Contender {
         }
     }
 
-    /// Something may have happened to the key in front.
+    /// Checks whether the predecessor may be gone, and if so looks up the next one.
     fn wait(&mut self, view: View<'_>) -> Outcome {
         let Candidacy::Waiting(interval, from) = &mut self.stage else { return Outcome::Wait };
         if !may_have_gone(interval, from, view) {
@@ -423,7 +423,7 @@ impl Contender {
     }
 }
 
-/// Whether a key was removed since a revision, which moves on if not.
+/// Whether the key may have been deleted since revision `from`. If not, advances `from`.
 fn may_have_gone(interval: &Interval, from: &mut i64, view: View<'_>) -> bool {
     let store = view.replica.state().v3();
     let mut visits = VISITS_MAX;
@@ -452,7 +452,8 @@ fn ask(credential: &Credential, question: replica::Request, view: View<'_>) -> O
     Outcome::Ask(Box::new(by(credential, question, view)))
 }
 
-/// On the caller's behalf, if that matters: a lock gives nobody rights that he does not have.
+/// Attaches the caller's credential unless authentication is disabled, so that a lock bypasses no
+/// permissions.
 fn by(credential: &Credential, question: replica::Request, view: View<'_>) -> replica::Request {
     if rights::are_open(view) { question } else { rights::by_client(credential, question) }
 }

@@ -1,8 +1,9 @@
-//! `Observe`: who leads, and all that he says; then who leads next.
+//! `Observe`: streams the leader of an election and each value that it proclaims, and then its
+//! successors.
 //!
-//! What is told is read from the store when the client's stream has room, so that whoever reads slowly
-//! costs a place in the history. What was said between two leaders may be missed, and what a
-//! compaction has taken; nothing old is told behind something new.
+//! Values are read from the store when the client's stream has room, so a slow client costs only a
+//! cursor into the history. Values may be missed at a leader change or a compaction, but an older
+//! one never follows a newer one.
 
 use bytes::{Bytes, BytesMut};
 use quorra_core::replica::{self, Credential, Read, Reply, Response as Content};
@@ -23,21 +24,21 @@ struct Observer {
     stream: Stream,
     name: Bytes,
     stage: Leadership,
-    /// Something below the name has changed since it was asked who leads.
+    /// A key of the election has changed since the leader lookup began.
     is_stale: bool,
-    /// On whose behalf everything is asked.
+    /// The client's credential, for the call's requests to the replica.
     credential: Credential,
 }
 
 #[derive(Debug)]
 enum Leadership {
-    /// It is asked who leads.
+    /// The leader is being looked up.
     Asking,
-    /// Nobody does.
+    /// There is no leader.
     Vacant,
-    /// Somebody does, as of this revision, and was not told.
+    /// The leader as of this revision, which has not been sent yet.
     Found(Record, i64),
-    /// Everything that was said with this key before this revision was told.
+    /// The leader's key. All its values before this revision were sent.
     Following(Interval, i64),
 }
 
@@ -81,7 +82,7 @@ impl Exchange for Observer {
                     }
                 }
             }
-            // His token may have expired, and rights may have changed, since he began.
+            // The token may have expired, or permissions may have changed, since the stream began.
             Ok(Content::V3(Err(error))) => {
                 let status = errors::without_code(errors::of_store(error));
                 self.stream.end(Err(status), view)
@@ -100,7 +101,7 @@ impl Exchange for Observer {
 
     fn on_pull(&mut self, bytes: usize, view: View<'_>) -> Outcome {
         let mut out = BytesMut::new();
-        // A wrong state is shown to nobody; all are woken once it is right.
+        // A fenced member must not serve its state. All watches are woken once it is repaired.
         while out.len() < bytes && !view.replica.is_fenced() {
             match self.next(view) {
                 Next::Said(record, revision) => {
@@ -151,11 +152,11 @@ impl Exchange for Observer {
     }
 }
 
-/// What there is to tell.
+/// What the observer finds next.
 enum Next {
-    /// The leader has said this, in that revision.
+    /// The leader's record at this revision.
     Said(Record, i64),
-    /// He leads no more, or may not.
+    /// The leader's key was deleted, or a compaction hides whether it was.
     Gone,
     Nothing,
 }

@@ -1,5 +1,5 @@
-//! The queue below a name, as etcd's clients keep it: each contender has a key there that is named
-//! after his lease, and the oldest key wins.
+//! The queue under a name, in the layout of etcd's clients: each contender has a key named after
+//! its lease, and the oldest key wins.
 
 use bytes::Bytes;
 use quorra_core::plant::Bug;
@@ -20,18 +20,18 @@ pub(super) fn all(name: &[u8]) -> Interval {
     Interval::Between(with(b'/'), with(b'/' + 1))
 }
 
-/// Who has won.
+/// The range that finds the oldest key, which is the winner.
 pub(super) fn first(name: &[u8]) -> Range {
     Range { limit: 1, order: SortOrder::Ascend, target: SortTarget::Create, ..Range::of(all(name)) }
 }
 
-/// Who is directly in front of the contender whose key that revision has created.
+/// The range that finds the predecessor of the key created at revision `created`.
 pub(super) fn before(name: &[u8], created: i64) -> Range {
     assert!(created > 1, "the first change makes revision 2");
     Range { order: SortOrder::Descend, create_revisions: (0, created - 1), ..first(name) }
 }
 
-/// Puts a contender's key unless it is there, which is told first then; and tells who has won.
+/// Puts a contender's key, or reads it if it exists. Then reads the winner.
 pub(super) fn enter(name: &[u8], key: &Bytes, value: &Bytes, lease: i64) -> Txn {
     let first = || Op::Range(first(name));
     Txn {
@@ -67,7 +67,7 @@ pub(super) fn abandon(key: &Bytes, revision: i64) -> Txn {
     Txn { compares: vec![modified(key, revision)], ..leave(key, 0) }
 }
 
-/// Without a lease the key keeps what it has.
+/// If `lease` is none, the key keeps its current lease.
 fn put(key: &Bytes, value: &Bytes, lease: Option<i64>) -> Op {
     Op::Put(Put {
         key: key.clone(),

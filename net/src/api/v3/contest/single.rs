@@ -1,4 +1,4 @@
-//! The calls of `Lock` and `Election` that ask one thing.
+//! The `Lock` and `Election` calls that need only one request to the replica.
 
 use bytes::Bytes;
 use quorra_core::replica::{Read, Request as Question, Response as Content};
@@ -11,7 +11,7 @@ use crate::api::v3::unary::{Context, Next, Unread, ask, unasked};
 use crate::grpc::{Code, Status};
 use crate::proto::{self, Declared, LeaderKey, ResponseHeader};
 
-/// Whose key it is is not asked.
+/// Deletes the key without checking that the caller holds the lock.
 pub(in crate::api::v3) fn unlock(
     request: Unread<'_, proto::UnlockRequest>,
     _: Context<'_>,
@@ -55,7 +55,7 @@ pub(in crate::api::v3) fn leader(
     })
 }
 
-/// Asks as etcd's services do, which lose the codes of errors.
+/// Submits a request, and drops the codes of its errors as etcd's services do.
 fn ask_store<R: Declared + 'static>(
     question: Question,
     then: fn(Option<ResponseHeader>, Answer) -> Result<R, Status>,
@@ -79,7 +79,7 @@ fn given(key: Bytes) -> Result<Bytes, Status> {
     Ok(key)
 }
 
-/// Somebody wants to speak for an election that he has not won, or not any more.
+/// The error for a `Proclaim` from a client that is not the election's leader.
 fn not_leader() -> Status {
     Status::new(Code::Unknown, "election: not leader")
 }

@@ -1,4 +1,4 @@
-//! One watch.
+//! One watch, and its position in the history.
 
 use std::sync::Arc;
 
@@ -13,16 +13,16 @@ use super::reading::Wanted;
 use crate::api::View;
 use crate::proto::{Header, WatchAnswer};
 
-/// How a watch stands to the present.
+/// How far a watch has caught up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// The replica does not know of it.
+    /// The replica has not registered it yet.
     New,
     /// It reads what happened before it began, or lags far behind: many revisions at a time.
     Behind,
-    /// It hears of each revision as it comes.
+    /// It is synced, and gets each revision as that is applied.
     Live,
-    /// What it wanted is compacted. Its id stays taken until the client cancels it.
+    /// Its next revision was compacted. Its ID stays in use until the client cancels it.
     Ended,
 }
 
@@ -34,12 +34,12 @@ pub(super) struct Cursor {
     interval: Arc<Interval>,
     pub(super) options: Options,
     stage: Stage,
-    /// It had an event since it was last looked whether it had.
+    /// It has had an event since the last round of progress notifications.
     pub(super) had_event: bool,
     /// The start revision of the request. Progress is not reported below it, as in etcd.
     requested: i64,
     next: i64,
-    /// There is something to read from here on.
+    /// The first revision that may have unsent events. None if there is nothing to read.
     start: Option<i64>,
 }
 
@@ -61,18 +61,18 @@ impl Cursor {
         }
     }
 
-    /// What the keys of its interval take.
+    /// The size of the keys of its interval.
     pub(super) fn interval_bytes(&self) -> usize {
         self.interval.bytes()
     }
 
-    /// Whether the replica has not said yet that it knows of it.
+    /// Whether the replica has not confirmed the watch yet.
     pub(super) fn is_new(&self) -> bool {
         self.stage == Stage::New
     }
 
-    /// The replica knows of it, when `newest` is the newest revision. Whether there is something to
-    /// read.
+    /// Starts a watch that the replica has registered at revision `newest`. Returns whether it has
+    /// history to read.
     pub(super) fn open(&mut self, newest: i64) -> bool {
         if self.next == 0 || (Bug::EarlyWatch.is_planted() && self.next > newest) {
             self.next = newest + 1;
@@ -82,19 +82,19 @@ impl Cursor {
         self.start.is_some()
     }
 
-    /// Something may have changed for it from this revision on. Whether it now has something to
-    /// read, and had nothing before.
+    /// Notes that the watched keys may have changed from `revision` on. Returns whether that woke
+    /// an idle watch.
     pub(super) fn hit(&mut self, revision: i64, store: &Store) -> bool {
         if self.stage != Stage::Live || self.start.is_some() {
             return false;
         }
         let told_before = if Bug::DoubledEvents.is_planted() { 0 } else { self.next };
-        // A compaction cancels a watch that has yet to read, so it must not wait for nothing.
+        // A compaction cancels a watch with unread revisions, so skip those that have no event for it.
         self.start = store.first_unread(&self.interval, revision.max(told_before));
         self.start.is_some()
     }
 
-    /// Tells what was not heard, as far as there is room. Whether there is more.
+    /// Appends unsent events to the page, as far as there is room. Returns whether more remain.
     pub(super) fn tell(&mut self, id: i64, page: &mut Page, view: View<'_>) -> bool {
         let Some(from) = self.start else { return false };
         let store = view.replica.state().v3();
@@ -122,7 +122,7 @@ impl Cursor {
         let wanted = Wanted { interval: &self.interval, options: self.options, from };
         let bytes_max = view.options.request_bytes_max + limits::REQUEST_OVERHEAD_BYTES;
         let Page { events, format, bytes, visits, .. } = page;
-        // Who wants long answers in parts gets long ones.
+        // A watch that accepts fragments reads up to the maximum message size at once.
         let bytes = if self.options.fragment { bytes_max } else { *bytes };
         events.read(wanted, store, *format, bytes, visits);
         self.had_event |= !events.is_empty();
@@ -144,7 +144,7 @@ impl Cursor {
         self.start.is_some()
     }
 
-    /// Everything before `next` was read, while `shown` is the newest revision that can be.
+    /// Records that all revisions before `next` were read. `shown` is the newest visible revision.
     fn read_up_to(&mut self, next: i64, shown: i64) {
         self.next = next;
         self.start = (next <= shown && !Bug::LostEvents.is_planted()).then_some(next);
@@ -155,14 +155,14 @@ impl Cursor {
         };
     }
 
-    /// Whether it hears of each revision as it comes, and of the next one.
+    /// Whether the watch is synced, and does not start at a future revision.
     pub(super) fn is_live(&self, shown: i64) -> bool {
         self.stage == Stage::Live
             && self.requested <= shown
             && (self.start.is_some() || self.next <= shown + 1)
     }
 
-    /// The same, and it has heard everything.
+    /// Whether the watch is live and has no unsent events.
     pub(super) fn is_up_to_date(&self, shown: i64) -> bool {
         self.is_live(shown) && self.start.is_none()
     }

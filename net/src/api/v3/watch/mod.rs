@@ -1,13 +1,13 @@
 //! `Watch`: one stream of a client's, with all its watches.
 //!
-//! **A watch is a cursor** (module `cursor`): what it watches, and the next revision that its client
-//! has not seen. While nothing happens it costs nothing. The replica tells where there is something
-//! to read; it is read from the store, and written, when the client's stream has room. So nothing
-//! queues but the short answers to requests, and no more requests are taken while many of those wait.
+//! **A watch is a cursor** (module `cursor`): a key interval, and the next revision that its client
+//! has not seen. An idle watch causes no work. The replica reports which watches have new events,
+//! and these are read from the store when the client's stream has room. Only the short control
+//! responses are queued, and no more requests are read while many of those wait.
 //!
-//! The order of what is said: answers to requests first, then events, then how far all watches have
-//! come. So a watch hears nothing before it is created, and whoever is told a revision without events
-//! has heard everything up to it.
+//! Control responses are sent first, then events, then the progress of the whole stream. So no
+//! event precedes its watch's create response, and a progress notification follows all events up to
+//! its revision.
 
 mod cursor;
 mod large;
@@ -39,23 +39,23 @@ use crate::http::Request;
 use crate::proto::{self, Header, WatchAnswer, WatchRequestKind};
 use crate::statistics::BacklogShare;
 
-/// Answers that may wait before no further request is taken.
+/// The number of queued responses at which no further request is read.
 const ANSWERS_MAX: usize = 64;
-/// Notices of progress that may wait before no more are made, and watches that are looked at for them
-/// in one go.
+/// The most progress notifications that are queued, and the most watches that one batch checks for them.
 const NOTICES_MAX: usize = 1_000;
-/// How long the next ones wait then.
+/// The pause between two such batches.
 const NOTICES_PAUSE: Duration = Duration::from_millis(100);
-/// How long a member that is cut off serves a new stream that could move. It can still send older events.
+/// How long a cut-off member serves a new stream whose client could switch endpoints. It can still
+/// send older events.
 const CUT_OFF_STAY: Duration = Duration::from_millis(500);
-/// What a watch takes beside its keys: here and in the store.
+/// The memory of a watch here and in the store, without its keys.
 const WATCH_BYTES: usize = 512;
-/// The id of no watch, or of all.
+/// The watch ID in a response that concerns no watch, or all of them.
 const NO_WATCH: i64 = -1;
-/// The id that a client wants who does not mind.
+/// The watch ID with which a client lets the server choose one.
 const ANY_ID: i64 = 0;
 
-/// What etcd says of a watch that it refuses.
+/// etcd's cancel reasons for a refused watch.
 mod reasons {
     pub(super) const DUPLICATE: &str = "mvcc: duplicate watch ID provided on the WatchStream";
     pub(super) const EMPTY: &str = "mvcc: watcher range is empty";
@@ -71,28 +71,28 @@ mod reasons {
 #[derive(Debug)]
 struct Watches {
     stream: Stream,
-    /// What the client shows of who he is.
+    /// The client's credential.
     credential: Credential,
     cursors: BTreeMap<i64, Cursor>,
-    /// What the keys of their intervals take.
+    /// The total size of the keys of the watched intervals.
     interval_bytes: usize,
-    /// The next id that is given to a watch that wants none.
+    /// The next automatically assigned watch ID.
     next_id: i64,
-    /// The replica knows of this stream: watches are added to what was asked.
+    /// The stream has an open request at the replica, to which further watches are added.
     is_known: bool,
-    /// Requests that came with others, and wait for the watch that is being opened: each finds done what was asked
-    /// before it.
+    /// Requests that arrived in one batch, and wait for the watch that is being opened, so that
+    /// they take effect in order.
     requests: VecDeque<proto::WatchRequest>,
-    /// How long the text was in which those came.
+    /// The size of the message that contained `requests`.
     requests_bytes: usize,
     /// The replica was asked for this watch, and has not answered.
     opening: Option<i64>,
-    /// Short answers, in order.
+    /// Queued responses without events, in order.
     answers: VecDeque<WatchAnswer>,
     awake: VecDeque<i64>,
     backlog: BacklogShare,
     late: BTreeSet<i64>,
-    /// The client wants to know how far all watches have come.
+    /// A progress request awaits its response.
     is_asked: bool,
     notices: Notices,
     /// The revision that is being sent in slices. All other messages wait for its end.
@@ -104,12 +104,12 @@ struct Watches {
     compacted: i64,
 }
 
-/// When watches are told how far they have come that had no event.
+/// The schedule of periodic progress notifications.
 #[derive(Debug)]
 struct Notices {
     interval: Duration,
     next: Instant,
-    /// The watches up to this one were looked at, and there are more.
+    /// The last watch that was checked, while a round is incomplete.
     last: Option<i64>,
 }
 
@@ -124,7 +124,7 @@ pub(super) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun 
         Err(status) => return (stream.end(Err(status), view), None),
     };
     stream.count_received(requests.len(), &request.body, view);
-    // As etcd spreads them, but by no chance.
+    // Up to 10% of jitter as in etcd, but derived from the connection ID to stay deterministic.
     let interval = view.options.v3.progress_interval;
     let percent = u32::try_from(view.asker.connection % 11).expect("it is below 11");
     let interval = interval + interval * percent / 100;
@@ -188,7 +188,7 @@ impl Exchange for Watches {
                 self.requests.extend(requests);
                 self.requests_bytes = message.len();
             }
-            // As the end of the body (etcd): what was asked before it goes on.
+            // As in etcd, invalid JSON counts as the end of the body. Existing watches continue.
             Err(_) if self.stream.format == Format::Json => {}
             Err(status) => return self.stream.end(Err(status), view),
         }
@@ -216,7 +216,7 @@ impl Exchange for Watches {
         if let Some(large) = self.large.take() {
             return self.send_slice(large, bytes, view);
         }
-        // A wrong state is shown to nobody; all are woken once it is right.
+        // A fenced member must not serve its state. All watches are woken once it is repaired.
         if view.replica.is_fenced() {
             return Outcome::Wait;
         }
@@ -230,7 +230,8 @@ impl Exchange for Watches {
             }
             let Some(id) = self.awake.pop_front() else { break };
             let Some(cursor) = self.cursors.get_mut(&id) else { continue };
-            // What others have read is told without another look, but not without any work.
+            // Events that are already encoded for another watch need no store visit, but still cost
+            // work.
             page.visits -= 1;
             let has_more = cursor.tell(id, &mut page, view);
             if !cursor.is_live(shown) {
@@ -348,7 +349,7 @@ impl Watches {
         }
     }
 
-    /// The replica has answered for a watch: what was asked behind it has its turn.
+    /// Continues with the queued requests once the replica has replied for the watch being opened.
     fn go_on(&mut self, id: i64, outcome: Outcome, view: View<'_>) -> Outcome {
         let was_opening = self.opening.take_if(|opening| *opening == id).is_some();
         match was_opening && !self.requests.is_empty() {
@@ -357,7 +358,7 @@ impl Watches {
         }
     }
 
-    /// Takes what the client has asked for, up to the next watch.
+    /// Processes queued requests, until one opens a watch and must wait for the replica.
     fn take_requests(&mut self, view: View<'_>) -> Outcome {
         let mut outcome = Outcome::Wait;
         while self.opening.is_none()
@@ -371,7 +372,8 @@ impl Watches {
             });
         }
         if self.requests.is_empty() {
-            // A body may have brought thousands, and the stream may last for ever.
+            // Free the capacity: one body may hold thousands of requests, and the stream may last
+            // forever.
             self.requests = VecDeque::new();
         }
         outcome
@@ -409,7 +411,7 @@ impl Watches {
         self.late.insert(id);
         self.opening = Some(id);
         let question = replica::Request::Read(Read::V3Watch { number: id, interval });
-        // Who watches counts also when users are switched on later.
+        // The credential is always attached, because authentication may be enabled later.
         let question = Box::new(rights::by_client(&self.credential, question));
         if self.is_known { Outcome::Add(question) } else { Outcome::Ask(question) }
     }
@@ -422,9 +424,10 @@ impl Watches {
         self.next_id - 1
     }
 
-    /// The replica knows of a watch: it begins, when `newest` is the newest revision.
+    /// Starts a watch that the replica has registered at revision `newest`, and queues its create
+    /// response.
     fn open(&mut self, id: i64, newest: i64, view: View<'_>) {
-        // One that was cancelled and begun anew, before the replica had caught up, is told twice.
+        // A watch that was canceled and recreated before the replica caught up is confirmed twice.
         let Some(cursor) = self.cursors.get_mut(&id).filter(|cursor| cursor.is_new()) else {
             return;
         };
@@ -460,7 +463,7 @@ impl Watches {
         Some(over)
     }
 
-    /// The client may not read what this one watches: it is refused, or ends.
+    /// Refuses or cancels a watch whose keys the client may not read.
     fn deny(&mut self, id: i64, refusal: Refusal, view: View<'_>) -> Outcome {
         self.refuse(id, errors::denied_watch(refusal), view)
     }
@@ -469,7 +472,7 @@ impl Watches {
         let Some(over) = self.forget(id) else { return Outcome::Wait };
         let (header, created) = (of_member(view), over.is_new());
         if created && id.checked_add(1) == Some(self.next_id) {
-            // Nobody has heard of it: the next watch gets it (etcd).
+            // The client has never seen this ID, so the next watch gets it, as in etcd.
             self.next_id = id;
         }
         let (watch_id, canceled) = (if created { NO_WATCH } else { id }, true);
@@ -483,8 +486,7 @@ impl Watches {
         })
     }
 
-    /// The client wants to know how far all watches have come. Whoever still reads his past is not
-    /// waited for: there is no answer then (etcd).
+    /// Handles a progress request. As in etcd, there is no response if a watch is still catching up.
     fn progress(&mut self, view: View<'_>) -> Outcome {
         let shown = view.replica.state().v3().shown_revision();
         if self.cursors.is_empty() || !self.are_live(shown) {
@@ -494,8 +496,8 @@ impl Watches {
         self.stream.speak()
     }
 
-    /// Whether all watches hear of each revision as it comes. Looks at few of them: who asks this
-    /// again and again may have a hundred thousand.
+    /// Whether all watches are live. Only `late` is checked, because a client with a hundred
+    /// thousand watches may request progress often.
     fn are_live(&mut self, shown: i64) -> bool {
         while let Some(id) = self.late.first().filter(|_| !Bug::EarlyProgress.is_planted()) {
             if self.cursors.get(id).is_some_and(|cursor| !cursor.is_live(shown)) {
@@ -506,7 +508,7 @@ impl Watches {
         true
     }
 
-    /// Tells watches that want it, and had no event, how far they have come.
+    /// Queues progress notifications for the watches that want them and have had no event.
     fn notice(&mut self, view: View<'_>) -> Outcome {
         let header =
             Header { revision: view.replica.state().v3().shown_revision(), ..of_member(view) };
@@ -535,7 +537,7 @@ impl Watches {
         self.stream.speak()
     }
 
-    /// These have something to read.
+    /// Wakes the watches that have new events.
     fn wake(&mut self, hits: &[Hit], view: View<'_>) -> Outcome {
         let store = view.replica.state().v3();
         for hit in hits {
@@ -555,8 +557,8 @@ impl Watches {
     }
 }
 
-/// What a request wants watched; none if that is nothing. No key at all is the first of all keys.
-/// They are copied, or they would keep the whole request.
+/// The interval of a create request, or none if it is empty. An empty key means the smallest key.
+/// The keys are copied, so that they do not keep the whole request alive.
 fn interval(key: &[u8], end: &[u8]) -> Option<Interval> {
     let copied = Bytes::copy_from_slice;
     let start = if key.is_empty() { Bytes::from_static(&[0]) } else { copied(key) };

@@ -1,17 +1,17 @@
-//! What a client wants of a watch.
+//! The options of a watch.
 
 use quorra_core::store::v3::Filter;
 
 use crate::proto::{FilterType, WatchCreateRequest};
 
-/// See the module.
+/// The options from a create request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Options {
-    /// The pair before each event.
+    /// `prev_kv`: include the previous key-value pair in each event.
     pub(super) previous: bool,
-    /// Long answers in parts.
+    /// Split large responses into fragments.
     pub(super) fragment: bool,
-    /// To hear now and then how far it has come.
+    /// `progress_notify`: send periodic progress notifications.
     pub(super) progress: bool,
     pub(super) filter: Filter,
 }

@@ -1,4 +1,4 @@
-//! What a client's stream has room for, as it is filled.
+//! The output of one pull of a watch stream, bounded in size and in work.
 
 use bytes::{Bytes, BytesMut};
 
@@ -8,13 +8,13 @@ use crate::api::v3::Format;
 use crate::json;
 use crate::proto::{Header, WatchAnswer};
 
-/// Changes that are looked at for one page.
+/// The most changes that one page visits.
 const VISITS_MAX: usize = 2_000;
 
 #[derive(Debug)]
 pub(super) struct Page {
     pub(super) format: Format,
-    /// As of now, with the newest revision that is shown.
+    /// The response header, with the newest visible revision.
     pub(super) header: Header,
     /// About how many bytes are wanted.
     pub(super) bytes: usize,
@@ -34,7 +34,7 @@ impl Page {
         Self { format, header, bytes, events, visits: VISITS_MAX, large: None, out, messages: 0 }
     }
 
-    /// Whether more is wanted, and there is time for it.
+    /// Whether the page has both room and visits left.
     pub(super) fn has_room(&self) -> bool {
         self.out.len() < self.bytes && self.visits > 0 && self.large.is_none()
     }
@@ -45,8 +45,7 @@ impl Page {
         self.messages += 1;
     }
 
-    /// Appends the answers that the events make which were read last; see
-    /// [`EncodedEvents::for_each_answer`].
+    /// Appends the responses for the events that were read last; see [`EncodedEvents::for_each_answer`].
     pub(super) fn put_events(&mut self, id: i64, is_behind: bool, bytes_max: Option<usize>) {
         let Self { format, header, events, out, messages, .. } = self;
         let answer = WatchAnswer { header: *header, watch_id: id, ..WatchAnswer::default() };

@@ -1,4 +1,4 @@
-//! Events, read from the store and encoded once for all watches of a stream that hear the same.
+//! Reads events from the store, and encodes them once for consecutive identical watches of a stream.
 
 use bytes::BytesMut;
 use quorra_core::plant::Bug;
@@ -11,14 +11,14 @@ use crate::proto::{self, WatchAnswer};
 
 /// Revisions in one answer at most (etcd).
 const REVISIONS_MAX: usize = 1_000;
-/// So many operations of a revision that is read count as one visit: they may make no bytes at all.
+/// This many operations of a revision count as one visit. They cost time even if they produce no output.
 const OPERATIONS_PER_VISIT: usize = 4;
 /// A revision with more events or bytes is sent in slices, by the module `large`. Thousands of watches
 /// may get it, and all other streams wait while each of them takes its turn.
 const AT_ONCE_EVENTS: usize = if cfg!(test) { 100 } else { 1_024 };
 const AT_ONCE_BYTES: usize = 256 << 10;
 
-/// What a watch wants to hear next.
+/// The events that a watch needs next.
 #[derive(Clone, Copy)]
 pub(super) struct Wanted<'a> {
     pub(super) interval: &'a Interval,
@@ -27,10 +27,10 @@ pub(super) struct Wanted<'a> {
     pub(super) from: i64,
 }
 
-/// What was read last.
+/// The encoded events of the last read.
 #[derive(Debug, Default)]
 pub(super) struct EncodedEvents {
-    /// For whom.
+    /// The cache key: the interval, options and first revision of that read.
     of: Option<(Interval, Options, i64)>,
     events: BytesMut,
     /// Where each event ends.
@@ -58,7 +58,7 @@ impl EncodedEvents {
         self.events.len() + ENVELOPE_BYTES * if is_behind { 1 } else { self.revisions.len() }
     }
 
-    /// Reads on until there is so much, nothing is left, or it takes too long.
+    /// Reads events until there are about `bytes` of them, none are left, or `visits` is used up.
     pub(super) fn read(
         &mut self,
         wanted: Wanted<'_>,
@@ -123,8 +123,10 @@ impl EncodedEvents {
         self.next += 1;
     }
 
-    /// Tells the answers that this makes, each with its events: all revisions in one for a watch that
-    /// is behind, else one a revision. What reaches `bytes_max` goes in parts.
+    /// Calls `tell` with each response and its events.
+    ///
+    /// A watch that is behind gets all revisions in one response, and any other gets one per
+    /// revision. A response that reaches `bytes_max` is fragmented.
     pub(super) fn for_each_answer(
         &self,
         is_behind: bool,
@@ -152,7 +154,7 @@ impl EncodedEvents {
         }
     }
 
-    /// Tells some events: in parts, each filled as far as the next event does not reach the bound.
+    /// Emits the events in fragments that stay below `bytes_max`. Each fragment has at least one event.
     fn split(
         &self,
         events: std::ops::Range<usize>,
