@@ -1,4 +1,4 @@
-//! A member alone, with connections and a disk that are played by hand.
+//! Tests of a single member, whose connections and disk the test simulates.
 
 use proptest::prelude::*;
 use quorra_core::identity::{ClusterId, Incarnation, MemberId};
@@ -48,7 +48,7 @@ impl Driver {
         Self::allowing(&[])
     }
 
-    /// The same, for requests that name one of these hosts; for all if there are none.
+    /// Like `new`, with this `--host-whitelist`. An empty list allows all hosts.
     fn allowing(hosts: &[&str]) -> Self {
         let mut driver = Self::starting(hosts);
         for _ in 0..200 {
@@ -146,7 +146,7 @@ impl Driver {
         }
     }
 
-    /// The socket takes so many bytes, and what is made meanwhile.
+    /// Writes up to `most` bytes to the socket, including output that is produced meanwhile.
     fn take(&mut self, id: ConnectionId, most: usize) {
         let mut left = most;
         while left > 0 {
@@ -189,7 +189,7 @@ fn the_log_says_in_etcds_words_that_a_member_serves() {
     assert_eq!(told, ["enabled capabilities for version 3.7", published], "each is told once");
 }
 
-/// Asked between its election and the decision on the cluster's version, a member named no version.
+/// A member must report a version even between its election and the decision on the cluster version.
 #[test]
 fn a_new_cluster_has_a_version_with_its_first_answer() {
     let mut driver = Driver::starting(&[]);
@@ -208,8 +208,8 @@ fn a_new_cluster_has_a_version_with_its_first_answer() {
     assert!(text.contains(r#""storageVersion":"3.7.0""#), "{text}");
 }
 
-/// With a slow disk, whoever had just read a key was told that the member was unhealthy, had no name, and that
-/// its version was not decided.
+/// After a client's first successful request, the member must be healthy and published, and have a
+/// cluster version, even with a slow disk.
 #[test]
 fn the_first_answer_comes_when_the_start_is_complete() {
     for first in [get("/health"), get("/v2/keys"), watches::post("kv/put", r#"{"key":"YQ=="}"#)] {
@@ -353,7 +353,7 @@ fn a_watcher_that_half_closes_has_left_and_a_reader_has_not() {
     assert!(driver.host.clients.connections.is_empty() && driver.host.owners.is_empty());
 }
 
-/// Only the first of the writes was executed, and a scrape was not answered at all.
+/// All pipelined writes must be executed, and a scrape must get its response.
 #[test]
 fn what_came_before_a_half_close_is_done_and_answered() {
     let mut driver = Driver::new();
@@ -371,8 +371,8 @@ fn what_came_before_a_half_close_is_done_and_answered() {
     assert!(driver.host.clients.connections.is_empty() && driver.host.owners.is_empty());
 }
 
-/// A stream that began in the history hears one event and then nothing (as in etcd), so it was no
-/// watcher any more for whoever looks for watchers: its connection stayed when its client left.
+/// As in etcd, a streaming watch that starts in the history gets one event and then nothing. It is
+/// no longer a registered watcher, but its connection must still close when its client leaves.
 #[test]
 fn a_stream_that_hears_no_more_goes_with_its_client() {
     let mut driver = Driver::new();
@@ -479,7 +479,7 @@ fn a_member_without_memory_serves_reads_and_deletions() {
     driver.input(Input::Memory { resident_bytes: 1_001, bytes_max: 1_000 });
     let short = [put("b", "1"), get("/v2/keys/a?wait=true"), txn(put_v3), txn(delete_v3)];
     assert_eq!(statuses(&mut driver, &short), ["500", "500", "429", "200"]);
-    // It waited for room that nobody was given, and was never refused.
+    // A large body must be read and refused, instead of waiting forever for buffer room.
     for piece in put("b", &"x".repeat(300_000)).as_bytes().chunks(60_000) {
         assert_ne!(driver.paused.get(&C), Some(&true));
         driver.send(C, piece);
@@ -522,7 +522,7 @@ fn a_peer_listener_answers_operators() {
     assert!(text.contains("HTTP/1.1 412 ") && text.contains("HTTP/1.1 404 "), "{text}");
 }
 
-/// Each member that joined was taken for one of etcd's, in the log of the member that it asked.
+/// The probe of a joining Quorra member must not be logged as coming from etcd.
 #[test]
 fn only_etcds_members_are_warned_of() {
     for (path, warns) in [("/raft/probing", false), ("/raft/stream/message/1", true)] {
@@ -567,7 +567,7 @@ fn the_gateway_takes_and_refuses_what_etcds_does() {
     }
 }
 
-/// A page that rebinds a name to this machine cannot show a certificate for it (etcd).
+/// As in etcd, TLS needs no host check: the member's certificate is not valid for a rebound name.
 #[test]
 fn hosts_are_held_against_the_list_in_plain_text_only() {
     let mut driver = Driver::allowing(&["good"]);
@@ -581,7 +581,7 @@ fn hosts_are_held_against_the_list_in_plain_text_only() {
     }
 }
 
-/// Who waits for an answer gets one; who waits for nothing in particular is let go.
+/// At a shutdown, requests in flight get their responses, and idle connections are closed.
 #[test]
 fn a_member_that_goes_answers_first() {
     let mut driver = Driver::new();

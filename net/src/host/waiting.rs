@@ -80,7 +80,7 @@ impl Questions {
         self.iter().min_by_key(|question| question.request).map(|question| question.request)
     }
 
-    /// The request that was asked last, if it is open.
+    /// The newest request that is still open.
     pub(super) fn newest(&self) -> Option<RequestId> {
         self.iter().map(|question| question.request).max()
     }

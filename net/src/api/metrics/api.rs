@@ -7,7 +7,7 @@ use crate::api::{View, health, v3};
 use crate::grpc::Code;
 use crate::statistics::{KeysMethod, REFUSALS};
 
-/// From then on an apply is slow (etcd).
+/// An apply that takes more seconds than this is slow, as in etcd.
 const SLOW_APPLY: f64 = 0.1;
 /// The method that makes a voter of a learner.
 const PROMOTE: &str = "MemberPromote";
@@ -20,7 +20,7 @@ pub(super) fn put(families: &mut Families, view: View<'_>) {
     calls(families, view);
 }
 
-/// What members carry out, and how long clients wait for it.
+/// The apply latencies, request latencies and request counts.
 fn operations(families: &mut Families, view: View<'_>) {
     let carried_out = &view.statistics.operations;
     let truth = |is_true| if is_true { "true" } else { "false" };
@@ -80,7 +80,7 @@ fn operations(families: &mut Families, view: View<'_>) {
     families.counter("etcd_server_learner_promote_successes", help, promoted);
 }
 
-/// What probes have found; nothing is told of those that nobody has asked for.
+/// The results of health probes. Checks that never ran are omitted.
 fn probes(families: &mut Families, view: View<'_>) {
     let probes = &view.statistics.requests.probes;
     let seen: Vec<_> = health::checks()

@@ -76,7 +76,7 @@ impl Families {
         self.add(name, help, MetricType::HISTOGRAM, series.collect());
     }
 
-    /// A family without any series yet is left out: the format has no word for it.
+    /// A family without series is omitted, because the encoder rejects it.
     fn add(&mut self, name: &str, help: &str, kind: MetricType, series: Vec<Metric>) {
         if series.is_empty() {
             return;
@@ -108,7 +108,7 @@ fn labelled(labels: Labels<'_>) -> Metric {
         pair
     };
     let mut pairs: Vec<_> = labels.iter().map(pair).collect();
-    // As Go's client writes them: whoever compares lines finds them in one order.
+    // Sorted as by Go's client, for tools that compare lines as text.
     pairs.sort_by(|one, other| one.name().cmp(other.name()));
     Metric::from_label(pairs)
 }

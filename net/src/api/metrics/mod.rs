@@ -1,9 +1,9 @@
 //! `/metrics`: what this member counts, under etcd's names.
 //!
-//! Nothing is registered and nothing is global: a scrape walks the statistics and the state, and
-//! writes down what is there. Every series exists from the start, and none is a guess. What etcd tells
-//! of its Go runtime has no counterpart here; what it does now and then and this server never does
-//! (to defragment a file, say) has happened zero times.
+//! There is no registry or global state: a scrape reads the statistics and the replica. No value is
+//! a guess, and most series exist from the start. Of etcd's Go runtime metrics, only a few memory
+//! gauges exist. Operations that Quorra never performs, such as defragmentation, have a count of
+//! zero.
 
 mod api;
 mod clients;
@@ -139,7 +139,7 @@ fn server(families: &mut Families, view: View<'_>) {
     families.counter("etcd_server_health_failures", help, counted.requests.unhealthy.get());
 }
 
-/// etcd's feature gates that name something which is so here, or not.
+/// etcd's feature gates, each enabled if Quorra behaves as the gate describes.
 fn features(families: &mut Families, view: View<'_>) {
     let features = [
         ("StopGRPCServiceOnDefrag", "ALPHA", false),

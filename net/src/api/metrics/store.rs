@@ -19,8 +19,8 @@ pub(super) fn put(families: &mut Families, view: View<'_>) {
 fn sizes(families: &mut Families, view: View<'_>) {
     let (status, v3) = (view.replica.status(), view.replica.state().v3());
     let gauges = [
-        // Alerts compare it with the quota, and with what is in use: nothing else ever counts, and there
-        // is nothing to defragment.
+        // Alerts compare this with the quota and with the size in use. It equals the latter,
+        // because nothing else counts against the quota and there is no fragmentation.
         (
             "etcd_mvcc_db_total_size_in_bytes",
             "Total size of the v3 data in bytes, including history. The quota applies to this \

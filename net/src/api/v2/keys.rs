@@ -1,4 +1,4 @@
-//! `/v2/keys`: from a request to a question, and from its replies to an answer.
+//! `/v2/keys`: turns an HTTP request into a request to the replica, and the replies into a response.
 
 use bytes::{Bytes, BytesMut};
 use quorra_core::identity::ClusterId;
@@ -20,12 +20,12 @@ use crate::go::http::method_not_allowed;
 use crate::http::{Body, Method, Request, Response};
 use crate::statistics::KeysMethod;
 
-/// The fields of a success, and those that the front door adds.
+/// The number of headers of a successful response, including the CORS headers.
 const FIELDS: usize = 8;
-/// What the values of a success take at most: a cluster's id and three numbers.
+/// The maximum size of the variable header values: a cluster ID and three numbers.
 const FIELDS_BYTES: usize = 16 + 3 * 20;
 
-/// Begins a request for a key, given as it stands behind `/v2/keys`.
+/// Begins a key request. `key` is the path after `/v2/keys`.
 pub(super) fn begin(request: &Request, key: &[u8], view: View<'_>) -> Begun {
     let allowed = [Method::Head, Method::Get, Method::Put, Method::Post, Method::Delete];
     if !allowed.contains(&request.method) {
@@ -49,7 +49,7 @@ pub(super) fn begin(request: &Request, key: &[u8], view: View<'_>) -> Begun {
     }
 }
 
-/// The most common read needs no call that waits.
+/// The fast path for the most common read, a local GET of one key, which needs no exchange.
 fn at_once(question: &Question, view: View<'_>) -> Option<Response> {
     let Question::Read(Read::V2Get { get, quorum: false }) = question else { return None };
     if !view.replica.state().client_limits().is_empty() {
@@ -109,7 +109,7 @@ struct KeysExchange {
 /// What it waits for.
 #[derive(Debug)]
 enum Kind {
-    /// For its one answer; `brief` ones show no nodes on success.
+    /// For a single reply. With `brief` (`noValueOnSuccess`), a successful response omits the nodes.
     Answer { brief: bool },
     /// For room to print more of its answer.
     Listing(Printer),
@@ -153,7 +153,8 @@ impl Exchange for KeysExchange {
 }
 
 impl KeysExchange {
-    /// Answers a read that is large: printed as its reader takes it, or not at all.
+    /// Starts the response to a large read. The body is produced as the client reads it, and not at
+    /// all for HEAD.
     fn begin_listing(&mut self, listing: Box<Listing>, header: &Header, view: View<'_>) -> Outcome {
         let fields = success(header, header.v2_index, view.replica.membership().cluster);
         let body = match self.method {
@@ -183,9 +184,9 @@ impl Kind {
             (Ok(Content::V2Event(event)), Self::Watch { watcher, .. }) => {
                 watcher.on_event(event, view)
             }
-            // A stream that hears no more stays open and silent, as in etcd.
+            // A streaming watch that gets no more events stays open, as in etcd.
             (Ok(Content::V2WatchEnd), Self::Watch { stream: true, .. }) => Outcome::Wait,
-            // Whoever was cut off is told why when he asks again.
+            // A client whose watch was cut off learns the reason from its next request.
             (Ok(Content::V2WatchEnd | Content::V2WatchCut), Self::Watch { watcher, .. }) => {
                 watcher.on_end()
             }
@@ -194,9 +195,9 @@ impl Kind {
     }
 }
 
-/// An answer without a body, with the fields of a success.
+/// A successful response with its headers, and no body yet.
 fn success(header: &Header, index: u64, cluster: ClusterId) -> Response {
-    // One block holds all values.
+    // All header values share one allocation.
     let mut text = BytesMut::with_capacity(FIELDS_BYTES);
     json::put_hexadecimal(&mut text, cluster.0);
     let numbers = [index, header.commit_index.0, header.term.0];

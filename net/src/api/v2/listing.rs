@@ -1,7 +1,7 @@
-//! The answer to a large read, printed as its reader takes it.
+//! The response to a large read, encoded as the client reads it.
 //!
-//! Nothing of it waits here: a piece is printed from the store when there is room for it, and what
-//! is kept is how far that has come, down to the place in a long value.
+//! No output is buffered here. Each piece is encoded from the store when there is room, and only
+//! the position is kept, down to the offset in a long value.
 
 use bytes::BytesMut;
 use quorra_core::store::v2::{Listing, Progress, Seen, Store, Visitor};
@@ -10,14 +10,15 @@ use quorra_core::time::WallTime;
 use super::json;
 use crate::api::Outcome;
 
-/// Nodes that are looked at for one piece. Hidden ones print nothing.
+/// The most nodes that one piece visits. A byte limit is not enough, because hidden nodes produce
+/// no output.
 const NODES_MAX: usize = 2_000;
 
 /// A listing, and how far it is printed.
 #[derive(Debug)]
 pub(super) struct Printer {
     listing: Box<Listing>,
-    /// The present of the read: TTLs are what is left from here.
+    /// The time of the read, from which the remaining TTLs are computed.
     at: WallTime,
     printed: Printed,
 }
@@ -66,7 +67,8 @@ struct Page<'a> {
 }
 
 impl Page<'_> {
-    /// Prints as much of a value as there is room for, from a place on. Whether that was all.
+    /// Writes as much of a value as fits, from the offset `place`. Returns whether the value is
+    /// complete.
     fn put_value(&mut self, value: &[u8], place: usize) -> bool {
         let mut rest = &value[place..];
         while !rest.is_empty() {
@@ -132,7 +134,7 @@ mod tests {
 
     use super::*;
 
-    /// The same nodes, read at once or one by one.
+    /// The state after `writes`. `slice_keys` decides whether a read is served at once or as a listing.
     fn state(writes: &[Write], slice_keys: usize) -> State {
         let mut state = State::new(slice_keys);
         for write in writes {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-/// The lower-cased type without its parameters, and what is wrong with the field. No field is
-/// Go's `application/octet-stream`.
+/// The lower-cased type without its parameters, and any parse error. As in Go, a missing header
+/// means `application/octet-stream`.
 pub(super) fn parse(field: &[u8]) -> (Vec<u8>, Option<&'static str>) {
     if field.is_empty() {
         return (b"application/octet-stream".to_vec(), None);

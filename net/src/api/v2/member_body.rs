@@ -1,7 +1,7 @@
-//! What is asked for a member: `{"peerURLs":[..]}`.
+//! Parses the body of a request that adds or updates a member: `{"peerURLs":[..]}`.
 //!
-//! Read as Go's decoder reads it: names of fields compare without case, unknown ones are skipped,
-//! the last of a name counts, and `null` is as good as nothing. What is wrong is told in its words.
+//! As with Go's decoder, field names are case-insensitive, unknown fields are skipped, the last
+//! duplicate wins, and `null` is treated as absent. The error messages are Go's.
 
 use std::marker::PhantomData;
 
@@ -27,7 +27,7 @@ pub(super) fn peer_urls(body: &[u8]) -> Result<Vec<String>, String> {
 
 /// Something that Go's decoder fills in.
 trait Shape<'de>: Default {
-    /// Where Go says that a value of another kind does not fit.
+    /// How Go names this target in a type mismatch error.
     const PLACE: &'static str;
 
     fn refuse<E: Error>(kind: &str) -> Result<Self, E> {
@@ -96,7 +96,7 @@ impl Shape<'_> for Url {
     }
 }
 
-/// A shape as it is read.
+/// Implements `Deserialize` for a `Shape`.
 struct Read<T>(T);
 
 impl<'de, T: Shape<'de>> Deserialize<'de> for Read<T> {
@@ -185,7 +185,7 @@ mod tests {
         }
     }
 
-    /// Three million empty ones were gathered before they were counted.
+    /// The limit must apply during parsing, because a body can hold three million empty URLs.
     #[test]
     fn urls_are_counted_while_they_are_read() {
         let read = |count| peer_urls(format!(r#"{{"peerURLs":{:?}}}"#, vec![""; count]).as_bytes());

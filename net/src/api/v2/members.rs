@@ -45,7 +45,7 @@ fn of_cluster(response: Response, view: View<'_>) -> Response {
     response.with("X-Etcd-Cluster-Id", cluster.to_string())
 }
 
-/// A new member; its id is hashed over the time of this moment.
+/// Adds a member, whose ID is a hash of its peer URLs and the current time.
 fn add(request: &Request, view: View<'_>) -> Result<ChangeExchange, Response> {
     let peer_urls = read_urls(request)?;
     if !view.replica.passes_full_check(view.now.monotonic) {
@@ -70,7 +70,7 @@ fn remove(id: &[u8]) -> Result<ChangeExchange, Response> {
 fn read_id(rest: &[u8]) -> Result<MemberId, Response> {
     let text = rest.strip_prefix(b"/").unwrap_or(rest);
     if text.is_empty() {
-        // Without an id there is nothing that these methods could be about.
+        // PUT and DELETE need a member ID.
         return Err(plain_error(405, "Method Not Allowed"));
     }
     let digits = text.iter().all(u8::is_ascii_hexdigit);
@@ -143,7 +143,7 @@ impl ChangeExchange {
     }
 }
 
-/// What etcd says of everything that no client is to blame for.
+/// etcd's response to any failure that is not the client's fault.
 fn internal_error() -> Response {
     message(500, "Internal Server Error")
 }
@@ -162,7 +162,7 @@ pub(super) fn machines(request: &Request, view: View<'_>) -> Begun {
     )
 }
 
-/// All members by their numbers, which is how the membership keeps them.
+/// Lists all members in the order of their IDs.
 fn list(view: View<'_>) -> Response {
     let mut out = BytesMut::new();
     json::put_raw(&mut out, "{\"members\":[");

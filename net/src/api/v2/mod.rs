@@ -1,9 +1,9 @@
 //! The v2 API: `/v2/...`, etcd 3.4's answers byte for byte.
 //!
-//! A keys request is parsed into one of the store's questions (`parameters`, by etcd's order of
-//! checks), and its replies are printed as Go's encoder would print them (`json`). Nonsense is
-//! answered here and reaches neither the replica nor its counters. While authentication is on,
-//! keys and administration stand behind a gate (`auth`).
+//! A key request is parsed into a store operation (`parameters`, in etcd's order of checks), and
+//! its replies are encoded as Go would encode them (`json`). An invalid request is refused here,
+//! and reaches neither the replica nor its counters. While authentication is enabled, key and
+//! administrative requests must first pass `auth`.
 
 mod auth;
 mod errors;
@@ -49,7 +49,7 @@ pub fn begin(request: &Request, path: &[u8], view: View<'_>) -> Begun {
         let state = view.replica.state();
         let is_of_members = below(path, b"/v2/members").is_some();
         let is_v3s = is_of_members || (changes && !state.v2().auth().is_enabled());
-        // Nobody can be one of v3's users here.
+        // v3 auth protects this operation, and a v3 user cannot authenticate through the v2 API.
         if is_v3s && state.v3_auth().is_enabled() {
             return respond(auth::not_permitted());
         }
@@ -72,7 +72,7 @@ fn is_administration(request: &Request, path: &[u8]) -> bool {
     below(path, b"/v2/auth").is_some_and(|rest| auth::is_guarded(request, rest))
 }
 
-/// Begins a request for anything but keys, of a caller who may make it.
+/// Routes an authorized request other than a key request.
 fn route(request: &Request, path: &[u8], view: View<'_>) -> Begun {
     if let Some(rest) = below(path, b"/v2/members") {
         return members::begin(request, rest, view);
@@ -98,7 +98,7 @@ pub(super) fn form_value(request: &Request, name: &str) -> Result<String, String
     Ok(String::from_utf8_lossy(form.first(name).unwrap_or_default()).into_owned())
 }
 
-/// What follows a route, if the path is its own or goes on behind a slash.
+/// The rest of `path`, if it equals `route` or continues it with a slash.
 fn below<'a>(path: &'a [u8], route: &[u8]) -> Option<&'a [u8]> {
     let rest = path.strip_prefix(route)?;
     matches!(rest.first(), None | Some(b'/')).then_some(rest)

@@ -1,4 +1,4 @@
-//! The parameters of a keys request, checked in etcd's order: the first failure answers.
+//! The parameters of a key request, checked in etcd's order. The first failure is reported.
 
 use bytes::Bytes;
 use quorra_core::store::v2::{Condition, Get, Path, Watch, Write};
@@ -152,7 +152,7 @@ impl Parameters {
     }
 }
 
-/// Whether a request that was found valid asks for all that is below its key, whatever it does.
+/// Whether a validated request sets `recursive`, whatever its operation.
 pub(super) fn is_recursive(request: &Request) -> bool {
     Form::parse(request).is_ok_and(|form| flag(&form, "recursive").unwrap_or(false))
 }
@@ -179,7 +179,7 @@ fn flag(form: &Form<'_>, name: &str) -> Result<bool, KeysError> {
     })
 }
 
-/// A flag whose absence means something, and whose failure etcd tells without quotes.
+/// A flag for which absent differs from false. etcd's error message does not quote its name.
 fn optional_flag(form: &Form<'_>, name: &str) -> Result<Option<bool>, KeysError> {
     let Some(text) = form.first(name) else { return Ok(None) };
     match boolean(text) {

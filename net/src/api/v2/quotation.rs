@@ -1,7 +1,8 @@
-//! An answer that quotes long texts, escaped as its reader takes it.
+//! A JSON response with long strings, which are escaped as the client reads them.
 //!
-//! A write is answered with the value before and after it, each up to ten megabytes, and six times that
-//! if every byte needs an escape. The invariant: the pieces make what would be printed at once.
+//! The response to a write has the old and the new value. Each may be ten megabytes, and six times
+//! that if every byte needs escaping. The invariant: the pieces add up to the same bytes as
+//! encoding it at once.
 
 use std::collections::VecDeque;
 
@@ -15,17 +16,18 @@ use crate::http::{Body, LazyBody};
 /// Shorter texts are escaped at once: in under 2 ms, whatever they hold.
 pub(super) const LONG_BYTES: usize = 64 << 10;
 
-/// JSON whose long strings are put off.
+/// JSON whose long strings are escaped later.
 #[derive(Debug, Default)]
 pub(super) struct Quotation {
-    /// Each is what is printed, and a text to escape behind it.
+    /// Pairs of finished JSON and the unescaped string that follows it.
     parts: VecDeque<(Bytes, Bytes)>,
-    /// Of all texts: none is given back before its end is sent.
+    /// The size of all parts. It does not shrink while they are sent.
     held_bytes: usize,
 }
 
 impl Quotation {
-    /// The body that shows an event: one line. A read is of the present: `now`.
+    /// The body for an event, on one line. An event without its own time, such as a read, uses
+    /// `now` for its TTLs.
     pub(super) fn of_event(event: &Event, without_nodes: bool, now: WallTime) -> Body {
         let mut quotation = Self::default();
         let bytes = json::size_hint(event) - Self::long_bytes(event);
@@ -36,7 +38,7 @@ impl Quotation {
         quotation.end(out)
     }
 
-    /// What the values of a change take that are put off: they stay the store's, and are not copied.
+    /// The size of an event's long values, which are shared with the store instead of copied.
     pub(super) fn long_bytes(event: &Event) -> usize {
         let nodes = std::iter::once(&event.node).chain(event.previous.as_deref());
         let lengths = nodes.filter_map(|node| node.value.as_ref()).map(Bytes::len);
@@ -89,7 +91,7 @@ impl LazyBody for Quotation {
 mod tests {
     use super::*;
 
-    /// Ten megabytes of control characters were answered in one step of 270 ms.
+    /// Escaping ten megabytes of control characters at once would stall the event loop for 270 ms.
     #[test]
     fn long_texts_are_escaped_in_pieces_that_make_the_whole() {
         let long = Bytes::from(b"\x01a\xe2\x80\xa8\xff\"".repeat(LONG_BYTES / 4));

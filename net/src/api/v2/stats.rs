@@ -99,7 +99,7 @@ fn put_time(out: &mut BytesMut, time: WallTime) {
     json::put_raw(out, "\"");
 }
 
-/// etcd knows only these two here, and the last leader while there is none.
+/// etcd reports only these two roles here.
 fn role(role: RoleName) -> &'static str {
     if role == RoleName::Leader { "StateLeader" } else { "StateFollower" }
 }

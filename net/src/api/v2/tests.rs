@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::http::{Headers, Method, Request};
 
-/// A request as a connection would give it. No content type is no field.
+/// A request as a connection would deliver it. An empty `media_type` omits the header.
 pub(super) fn request(
     method: &str,
     path: &str,

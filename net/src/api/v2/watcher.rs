@@ -1,8 +1,8 @@
-//! Events on their way to one who watches.
+//! Delivers events to one v2 watcher.
 //!
-//! Nearly all are short, find room in their connection, and go out as they come. The others wait here, as the
-//! store has them, and are printed as their reader takes them: neither a long value nor a burst is copied
-//! for each of many watchers at once, or has a reader taken for a slow one.
+//! Nearly all events are short, fit in the connection's buffer, and are sent at once. The others
+//! are queued by reference, and encoded as the client reads. So a long value or a burst is not
+//! copied for every watcher at once, and does not make a fast client look slow.
 //!
 //! The invariant: a reader gets the same bytes either way.
 
@@ -30,7 +30,7 @@ pub(super) struct Watcher {
     waiting: VecDeque<(Rc<Event>, Share)>,
     /// The rest of the first of them, once its printing has begun.
     rest: Option<Box<dyn LazyBody>>,
-    /// No event comes behind those that wait.
+    /// No event follows the queued ones.
     is_over: bool,
 }
 
@@ -58,13 +58,13 @@ impl Watcher {
         self.waiting.push_back((event, share));
         match self.waiting.len() {
             1 => Outcome::Speak,
-            // A turn may bring much more than it pulls: who reads has to gain on what comes.
+            // A turn may queue far more than it pulls, so send twice this event's size to catch up.
             _ if view.room > 0 => Outcome::Data(self.print(view.room.min(2 * bytes), now)),
             _ => Outcome::Wait,
         }
     }
 
-    /// The answer ends with what was heard until now.
+    /// Ends the response after the queued events.
     pub(super) fn on_end(&mut self) -> Outcome {
         self.is_over = true;
         if self.waiting.is_empty() { Outcome::End(Vec::new()) } else { Outcome::Wait }
@@ -80,7 +80,7 @@ impl Watcher {
         if self.is_over { Outcome::Last(piece) } else { Outcome::Said(piece) }
     }
 
-    /// At least so many bytes, or all that waits.
+    /// Encodes at least `wanted` bytes, or all queued events.
     fn print(&mut self, wanted: usize, now: WallTime) -> Bytes {
         let mut out = BytesMut::new();
         while out.len() < wanted

@@ -1,4 +1,4 @@
-//! Who may ask what.
+//! Authorization and cross-origin checks.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -17,8 +17,8 @@ pub(super) fn ask(driver: &mut Driver, line: &str, fields: &str, body: &str) -> 
     driver.text(id)
 }
 
-/// A form of any page that an operator's browser shows could write to his members (the method of
-/// CVE-2018-1098): browsers send it first and ask later. Now changes need an origin of our own.
+/// A browser submits any site's form before it checks CORS (CVE-2018-1098), so cross-origin writes
+/// must be refused.
 #[test]
 fn a_page_of_another_site_reads_and_changes_nothing() {
     let put = r#"{"key":"YQ==","value":"YQ=="}"#;
@@ -47,7 +47,7 @@ pub(super) fn basic(user: &str, password: &str) -> String {
     format!("Authorization: Basic {}\r\n", STANDARD.encode(format!("{user}:{password}")))
 }
 
-/// With v2's users switched on, v2 asked whoever changed members for their rights, and v3 nobody.
+/// The v3 API must not bypass v2 authentication for membership changes.
 #[test]
 fn who_changes_members_through_v3_needs_the_rights_of_v2() {
     let mut driver = Driver::new();
@@ -72,7 +72,7 @@ fn who_changes_members_through_v3_needs_the_rights_of_v2() {
         ("cluster/member/remove", r#"{"ID":"1"}"#, &root, 404, "member not found"),
         ("cluster/member/list", "{}", "", 200, "members"),
         ("kv/put", r#"{"key":"YQ=="}"#, "", 200, "revision"),
-        // v3's users are made by v2's `root` then: his member ended when he tried.
+        // Managing v3 users then needs the v2 role `root`, and must not crash the member.
         ("auth/role/add", r#"{"name":"r"}"#, "", 400, "user name is empty"),
         ("auth/role/add", r#"{"name":"r"}"#, &bob, 403, "permission denied"),
         ("auth/role/add", r#"{"name":"r"}"#, &root, 200, "revision"),
@@ -86,7 +86,7 @@ fn who_changes_members_through_v3_needs_the_rights_of_v2() {
     assert_eq!(driver.host.replica().membership().members.len(), 1);
 }
 
-/// Whoever watched went on hearing after his right was revoked; now the answer ends.
+/// A watch must not deliver events after its permission is revoked.
 #[test]
 fn a_watch_ends_when_guests_may_read_no_more() {
     let mut driver = Driver::new();
@@ -102,9 +102,8 @@ fn a_watch_ends_when_guests_may_read_no_more() {
     assert_eq!(driver.text(C), "0\r\n\r\n", "the stream is over without a word");
 }
 
-/// A watch of everything ended when authentication was switched on, although guests may read
-/// everything then: how its key was given had been forgotten, and `/*` does not cover `/` without
-/// its slash. Whoever gave a password that nobody checked is a guest as well.
+/// Guests may read `/*`, which covers the root only with its slash, so a watch must remember how
+/// its key was written. A client whose password was never checked is also a guest.
 #[test]
 fn a_watch_goes_on_as_a_guests_when_authentication_is_switched_on() {
     for login in [String::new(), basic("bob", "b"), "Authorization: x\r\n".to_owned()] {
@@ -127,7 +126,7 @@ fn a_watch_goes_on_as_a_guests_when_authentication_is_switched_on() {
     }
 }
 
-/// Scripts wait for `/health` and then look members up by name: now and then one had none yet.
+/// Scripts wait for `/health` and then look members up by name.
 #[test]
 fn a_member_is_not_healthy_before_the_cluster_knows_its_name() {
     let mut driver = Driver::starting(&[]);

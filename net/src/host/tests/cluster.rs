@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::*;
 
-/// What is no longer is a heartbeat or the like, not a batch of entries.
+/// A message up to this size counts as a heartbeat or similar, and not as a batch of entries.
 const SHORT_BYTES: usize = 1_000;
 
 /// A member's place in the cluster, and one of its connections.

@@ -1,4 +1,4 @@
-//! Locks and elections, by the gateway: who waits, who wins, and what those leave behind who go.
+//! Locks and elections through the gateway: the order of winners, and the cleanup after ended calls.
 
 use super::watches::post;
 use super::*;
@@ -65,8 +65,7 @@ fn who_stops_waiting_leaves_the_queue() {
     assert!(driver.host.left.is_empty() && driver.host.owners.is_empty());
 }
 
-/// A member was stopped while somebody waited there for a lock: his key stayed in the queue for as long
-/// as he kept its lease alive, and whoever stood behind it never won.
+/// Otherwise a waiter's key would block all later contenders for as long as its lease is renewed.
 #[test]
 fn a_member_that_goes_takes_those_out_of_the_queue_who_wait_there() {
     let mut driver = Driver::with_leases(&[1, 2]);
@@ -80,8 +79,8 @@ fn a_member_that_goes_takes_those_out_of_the_queue_who_wait_there() {
     assert!(driver.stopped && keys == 1, "{keys} keys are left");
 }
 
-/// A key whose call was given up while it was being put would have stayed in the queue, and nobody
-/// behind it could have won before its lease ended.
+/// A call that is canceled while its put is in flight must still delete the key. Otherwise that
+/// blocks all later contenders until its lease expires.
 #[test]
 fn who_goes_before_he_is_in_the_queue_leaves_it_too() {
     let mut driver = Driver::with_leases(&[1, 2]);
@@ -90,7 +89,7 @@ fn who_goes_before_he_is_in_the_queue_leaves_it_too() {
     assert_eq!(driver.host.left.len(), 1, "its key is on its way");
     driver.settle();
     assert_eq!((driver.keys(), driver.host.left.len()), (0, 0));
-    // Who has the lock already loses nothing by asking again.
+    // The holder keeps the lock if it repeats its call and cancels that.
     driver.call(C, "lock/lock", &lock(1));
     driver.send(THIRD, post("lock/lock", &lock(1)).as_bytes());
     driver.input(Input::Closed(THIRD));

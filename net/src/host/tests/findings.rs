@@ -87,7 +87,7 @@ fn how_a_cluster_is_set_up_gives_advice() {
     Cluster::with(&["a:1", "a:2", "b:1"], |_, _| {}).finds(0, &["same-host"]);
     Cluster::with(&["a:1"], |host, _| host.client_urls = vec!["http://a:2".into()])
         .finds(0, &["open-access"]);
-    // Where certificates are demanded, users that are switched on would lock their owners out.
+    // Where client certificates are required, enabling authentication would lock their owners out.
     Cluster::with(&["a:1"], |host, _| host.client_urls = vec!["https://a:2".into()]).finds(0, &[]);
     Cluster::with(&["a:1"], |host, _| host.exposed_at = Some("0.0.0.0:2".into()))
         .finds(0, &["open-access"]);
@@ -247,7 +247,7 @@ fn a_member_that_hears_heartbeats_but_no_entries_lags() {
     );
 }
 
-/// The member whose clock was wrong used to blame all the others.
+/// The member with the wrong clock must not blame all the others.
 #[test]
 fn all_agree_on_whose_clock_is_wrong() {
     let mut cluster = Cluster::of(3);

@@ -1,4 +1,4 @@
-//! Clients that make a member keep much with little effort, and those who come beside them.
+//! Clients that cheaply cause much memory use or work, and their effect on other clients.
 
 use super::*;
 use crate::clients::Budget;
@@ -28,7 +28,7 @@ pub(super) fn greeting() -> Vec<u8> {
     [http2::PREFACE, &frame(4, 0, 0, &[])].concat()
 }
 
-/// Watches were counted by number: 326 of them, with paths of 800 KB, took 800 MB.
+/// Watches must be limited by size, not by number: 326 with paths of 800 KB can take 800 MB.
 #[test]
 fn greedy_watchers_go_and_everybody_else_finds_room() {
     let mut driver = Driver::new();
@@ -56,8 +56,8 @@ fn greedy_watchers_go_and_everybody_else_finds_room() {
     assert!(driver.text(late).contains("\"value\":\"1\""));
 }
 
-/// Each watcher got a copy of what he heard: one change of a large value, watched often on one
-/// connection that nobody read, filled the memory.
+/// With a copy per watcher, one large event would fill the memory if a connection has many watches
+/// and does not read.
 #[test]
 fn who_does_not_take_what_he_hears_gets_no_copies_and_goes() {
     for (value_bytes, puts_max) in [(300_000, 250), (30_000, 2_500)] {
@@ -90,8 +90,7 @@ fn who_does_not_take_what_he_hears_gets_no_copies_and_goes() {
     }
 }
 
-/// A request counted until it was whole, and then no more: what waited for a password to be
-/// checked, or for a leader, could be any amount.
+/// Otherwise complete requests that wait for a password check or a leader could take unbounded memory.
 #[test]
 fn a_request_counts_until_it_is_answered() {
     let mut driver = Driver::new();
@@ -102,8 +101,8 @@ fn a_request_counts_until_it_is_answered() {
     assert_eq!(driver.host.clients.budget.bytes(), (0, 0));
 }
 
-/// A turn answered 64 requests of each connection that had more, however many connections there were.
-/// All others waited meanwhile, the other members among them.
+/// A limit per connection is not enough: with many connections, one turn would stall all other
+/// clients and the peers.
 #[test]
 fn what_many_connections_ask_at_once_takes_many_turns() {
     const CONNECTIONS: u64 = 300;
@@ -126,8 +125,7 @@ fn what_many_connections_ask_at_once_takes_many_turns() {
     assert_eq!(at_once + next + answered(&mut driver), 200 * CONNECTIONS as usize);
 }
 
-/// Calls were counted once somebody had taken some of their answer. Whoever took nothing could have
-/// thousands of watches of long keys, and of answers that waited for him.
+/// A client that reads no response must not hold large watches or pending responses outside the limit.
 #[test]
 fn who_takes_no_answer_is_counted_all_the_same() {
     use prost::Message;
@@ -151,8 +149,8 @@ fn who_takes_no_answer_is_counted_all_the_same() {
     assert_eq!(driver.host.calls_bytes, 0);
 }
 
-/// Many tiny frames are more work than one reading allows. When they made no event, nothing had the
-/// rest of them read: the connection stood still, and its client's leaving was not noticed either.
+/// Many tiny frames exceed the work limit of one read. Parsing must resume even if they have
+/// produced no event, or the connection hangs.
 #[test]
 fn a_body_in_tiny_frames_is_read_to_its_end() {
     let mut head = vec![0x86, 0x02, 3, b'P', b'U', b'T', 0x04, 10];
@@ -171,8 +169,8 @@ fn a_body_in_tiny_frames_is_read_to_its_end() {
     assert!(driver.text(ConnectionId(4)).contains("xxx!\""));
 }
 
-/// An answer quotes what a write has changed. Sixty bytes that renewed a value of ten megabytes were told twenty,
-/// and a turn carried out a thousand of them.
+/// A response repeats the old and the new value, so a 60-byte refresh of a 10 MB value produces 20
+/// MB. One turn must not apply many such writes.
 #[test]
 fn writes_that_quote_a_large_value_take_a_turn_each() {
     const CONNECTIONS: u64 = 20;
@@ -197,7 +195,7 @@ fn writes_that_quote_a_large_value_take_a_turn_each() {
     assert_eq!((answered, most), (20, 1), "answers of four megabytes");
 }
 
-/// A hundred thousand calls could choose one moment for their deadlines, and all were told in one step.
+/// A hundred thousand calls may share one deadline, and must not stall the event loop.
 #[test]
 fn calls_that_end_together_end_in_many_turns() {
     const CONNECTIONS: u64 = 2_500;
@@ -218,7 +216,7 @@ fn calls_that_end_together_end_in_many_turns() {
     assert!(driver.host.call_deadlines.is_empty());
 }
 
-/// Each of a hundred scrapes at once had a page of its own made.
+/// Concurrent scrapes share one rendering of the metrics.
 #[test]
 fn who_asks_for_metrics_together_gets_one_page() {
     let mut driver = Driver::new();

@@ -34,7 +34,7 @@ impl Driver {
         documents(&ask(self, &format!("POST /v3/{path}"), fields, &body.to_string())).remove(0)
     }
 
-    /// The names of a level, asked for one by one.
+    /// The names of the children, fetched with one row per page.
     fn level(&mut self, fields: &str, mut asked: Value) -> Result<Vec<Vec<u8>>, Value> {
         let mut names = Vec::new();
         asked["limit"] = 1.into();
@@ -51,7 +51,7 @@ impl Driver {
         panic!("the level has no end: {names:?}");
     }
 
-    /// Switches v3's users on; the fields by which `root` and `ann` say who they are.
+    /// Enables v3 authentication. Returns the `Authorization` headers of `root` and `ann`.
     pub(super) fn guard_v3(&mut self) -> [String; 2] {
         let users = ["root", "ann"].map(|name| json!({ "name": name, "password": "p" }));
         let of_v2 = &basic("root", "r");
@@ -64,7 +64,7 @@ impl Driver {
         })
     }
 
-    /// Switches v2's users on: `bob` may read below `/a/`, and guests nothing.
+    /// Enables v2 authentication: `bob` may read below `/a/`, and guests nothing.
     fn guard_v2(&mut self) {
         for (path, body) in [
             ("users/root", r#"{"user":"root","password":"r"}"#),
@@ -247,7 +247,7 @@ fn any_bytes_are_a_delimiter() {
     assert_eq!(level(b"", &[0; 1_025]), Err(json!(3)));
 }
 
-/// Only what followed the prefix was counted, while all of it was copied for each row.
+/// The prefix is copied for each row, so it must count toward the page size.
 #[test]
 fn a_long_prefix_makes_a_short_page() {
     let (mut driver, prefix) = (Driver::new(), "p".repeat(40_000));
@@ -286,7 +286,7 @@ fn children_of_v2_are_what_a_get_would_show() {
     assert_eq!(driver.level(&bob, below("/a/")), Err(json!(9)));
 }
 
-/// Where only v2's users counted, anybody could have the names of v2's keys by `top`.
+/// While only v2 authentication is enabled, `top` must not leak the names of v2 keys.
 #[test]
 fn top_names_keys_of_v2_to_its_root_alone() {
     let mut driver = Driver::new();
@@ -302,7 +302,7 @@ fn top_names_keys_of_v2_to_its_root_alone() {
     assert_eq!(driver.lines(C)[0]["rows"][0]["name"], STANDARD.encode("/secret"));
 }
 
-/// Its caller was judged when it began, and told of keys that were written up to a minute later.
+/// A measurement lasts up to a minute, so authorizing its caller only at the start is not enough.
 #[test]
 fn top_ends_with_its_callers_rights() {
     let mut driver = Driver::new();

@@ -123,7 +123,7 @@ impl Driver {
     }
 }
 
-/// It came in fragments. A client that ignored the flag and resumed between two of them lost events.
+/// With unrequested fragments, a client that ignores the flag and resumes between two would lose events.
 #[test]
 fn a_slow_reader_gets_a_revision_as_one_message_even_if_it_is_compacted() {
     for is_grpc in [false, true] {
@@ -193,7 +193,8 @@ fn a_compacted_revision_above_the_memory_limit_is_kept_for_a_minute() {
     }
 }
 
-/// Each watch encoded 8 MiB in its turn. Behind 500 of them, keep-alives waited until their leases expired.
+/// If each of 500 watches encoded a large revision at once, keep-alives would wait until their
+/// leases expire.
 #[test]
 fn many_watches_share_a_revision_and_let_a_keep_alive_pass() {
     const WATCHES: u64 = 40;

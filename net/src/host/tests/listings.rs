@@ -4,7 +4,7 @@ use super::*;
 
 const LISTING: &str = "/v2/keys/d?recursive=true";
 
-/// A member with a directory that no answer shows at once.
+/// A member with a directory that is too large to list at once.
 fn with_keys() -> Driver {
     let mut driver = Driver::new();
     let (loader, keys) = (ConnectionId(100), 2_000);
@@ -35,8 +35,8 @@ fn unchunked(answer: &str) -> (String, &str) {
     }
 }
 
-/// A reader of 1.6 KB/s once made every write wait: a listing shows one state, and nothing was
-/// applied until he had all of it. Now his listing is a place in the tree as it was.
+/// A listing shows one consistent state. It is a cursor into the tree as it was, so a slow reader
+/// must not block writes.
 #[test]
 fn a_reader_of_a_few_bytes_at_a_time_sees_one_state_and_makes_nobody_wait() {
     let mut driver = with_keys();
@@ -92,7 +92,7 @@ fn a_reader_that_vanishes_leaves_no_listing_behind() {
     assert!(driver.host.owners.is_empty() && driver.host.clients.pullable.is_empty());
 }
 
-/// Nobody reads what HEAD does not tell, so nothing is listed for it.
+/// A response to HEAD has no body, so the listing is never produced.
 #[test]
 fn the_head_of_a_large_listing_tells_no_length() {
     let mut driver = with_keys();
@@ -107,7 +107,7 @@ fn the_head_of_a_large_listing_tells_no_length() {
     assert_eq!(driver.host.replica.state().v2().listings(), 0);
 }
 
-/// Keys 900 directories deep, and one recursive read: it was printed in one step, of 26 s and 6.9 GB.
+/// Encoded at once, a recursive read of keys 900 directories deep can take 26 s and 6.9 GB.
 #[test]
 fn a_deep_tree_is_printed_piece_by_piece() {
     let mut driver = Driver::new();
@@ -129,8 +129,7 @@ fn a_deep_tree_is_printed_piece_by_piece() {
     assert_eq!(content.matches("\"dir\":true").count(), 1 + 2 * 900);
 }
 
-/// An event was printed in one step, and if it had more than a megabyte its watcher was taken for a slow
-/// one and sent away: such a key could not be watched at all.
+/// An event of more than a megabyte must not get its watcher disconnected as slow.
 #[test]
 fn events_of_any_length_are_printed_as_their_watchers_take_them() {
     let mut driver = Driver::new();
@@ -167,7 +166,7 @@ fn events_of_any_length_are_printed_as_their_watchers_take_them() {
     assert!(driver.closed.is_empty() && driver.host.calls_bytes < 2 << 10);
 }
 
-/// Whoever was told more than a megabyte at once was taken for slow: eight puts of 300 KB closed a watcher who read.
+/// A burst of more than a megabyte must not disconnect a watcher that keeps reading.
 #[test]
 fn a_burst_reaches_who_reads_in_its_order() {
     for (writers, value_bytes) in [(8, 300_000), (100, 20_000), (500, 1)] {
@@ -177,7 +176,7 @@ fn a_burst_reaches_who_reads_in_its_order() {
         driver.send(C, get("/v2/keys/a?wait=true&stream=true").as_bytes());
         driver.settle();
         let change = put("a?noValueOnSuccess=true", &"x".repeat(value_bytes));
-        // The second burst meets a reader who had been behind, and is no more.
+        // The second burst reaches a watcher that was behind and has caught up.
         for _ in 0..2 {
             driver.takes = false;
             for writer in (1..=writers).map(|id| ConnectionId(id * 2)) {
@@ -203,7 +202,7 @@ fn a_burst_reaches_who_reads_in_its_order() {
     }
 }
 
-/// Behind one long event all others waited, and a busy turn brought more of them than it pulled.
+/// Events queue up behind a long one, and a busy turn may add more of them than it pulls.
 #[test]
 fn who_reads_catches_up_while_every_turn_brings_a_burst() {
     const WRITERS: u64 = 50;
@@ -241,8 +240,7 @@ fn who_reads_none_of_many_small_events_goes_long_before_they_fill_the_backlog() 
     assert!(is_gone && driver.closed == [(C, true)].into(), "{:?}", driver.closed);
 }
 
-/// A long value counted in full for each of its watchers, and the newest were sent away for it, though they
-/// read: thirty could not watch five megabytes.
+/// If a value counted once per watcher, thirty fast clients could not watch a key of five megabytes.
 #[test]
 fn a_long_value_counts_once_and_only_who_does_not_read_it_has_to_go() {
     const VALUE_BYTES: usize = 4 << 20;

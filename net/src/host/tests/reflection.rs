@@ -1,4 +1,4 @@
-//! A client that asks what there is.
+//! gRPC server reflection.
 
 use prost::Message;
 

@@ -1,4 +1,4 @@
-//! v3 watches, and what they cost others. The gateway's are text.
+//! v3 watches, and their effect on other clients. The tests use the gateway, whose responses are text.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -33,7 +33,8 @@ fn lines(answer: &str) -> Vec<String> {
 
 const WATCH: &str = r#"{"create_request":{"key":"YQ==","range_end":"Yg=="}}"#;
 
-/// A client that resumed after the header's revision lost the events of the following responses.
+/// Otherwise a client that resumes after the header's revision would lose the events of the
+/// following responses.
 #[test]
 fn a_header_does_not_pass_events_that_are_still_to_come() {
     let mut driver = Driver::new();
@@ -88,8 +89,8 @@ fn a_watch_says_nothing_before_it_has_something_to_say() {
     assert_eq!(lines(&driver.text(id)), expected);
 }
 
-/// Clients keep all their watches on one stream, and give them all up when that ends: one that was refused
-/// for want of memory took the others along.
+/// Clients keep all their watches on one stream, so refusing one for lack of memory must not end
+/// the stream.
 #[test]
 fn a_watch_that_is_refused_ends_no_other() {
     let mut driver = Driver::new();
@@ -111,8 +112,7 @@ fn a_watch_that_is_refused_ends_no_other() {
     }
 }
 
-/// A watcher that read slowly once had all that he had not read queued, and lost his connection for
-/// it. Now he is a place in the history, and gets everything however long he takes.
+/// A watch is a cursor into the history, so nothing is queued for a slow client, and it stays connected.
 #[test]
 fn a_watcher_that_reads_slowly_costs_nothing_and_misses_nothing() {
     let mut driver = Driver::new();
@@ -186,8 +186,7 @@ fn a_watch_without_events_is_told_how_far_it_has_come() {
     assert_eq!(driver.text(C), "", "its event has told it");
 }
 
-/// A hundred thousand notices were made in one go, and again each time, whether or not those before
-/// them were taken.
+/// A stream with a hundred thousand watches must not queue all their progress notifications at once.
 #[test]
 fn many_watches_are_told_how_far_they_have_come_a_few_at_a_time() {
     const WATCHES: usize = 2_500;
@@ -210,7 +209,7 @@ fn many_watches_are_told_how_far_they_have_come_a_few_at_a_time() {
     assert_eq!(told.len(), WATCHES, "each is told once");
 }
 
-/// The removal of a million keys was told in one answer, which took the memory and the time of all.
+/// A deletion of a million keys would take too much memory and time if it were encoded at once.
 #[test]
 fn what_a_large_removal_tells_comes_in_parts() {
     let mut driver = Driver::new();
@@ -263,7 +262,7 @@ impl Caller {
         (id, text)
     }
 
-    /// The token of a user whose password is his name.
+    /// The token of a user whose password equals the user name.
     fn log_in(&mut self, name: &str) -> String {
         let body = format!(r#"{{"name":"{name}","password":"{name}"}}"#);
         let (_, text) = self.ask("", "auth/authenticate", &body);
@@ -274,7 +273,7 @@ impl Caller {
     }
 }
 
-/// In etcd a watch goes on after its user has lost the right, or is gone.
+/// In etcd, a watch continues after its user has lost the permission or was deleted.
 #[test]
 fn a_watch_ends_with_the_right_to_read_and_not_with_the_token() {
     let mut caller = Caller { driver: Driver::new(), connections: 10 };
@@ -309,7 +308,7 @@ fn a_watch_ends_with_the_right_to_read_and_not_with_the_token() {
     let (_, text) = caller.ask(&user, "kv/range", r#"{"key":"YQ=="}"#);
     assert!(text.starts_with("HTTP/1.1 401"), "the token has expired: {text}");
     assert_eq!(caller.driver.text(watcher), "", "that is no matter to a watch");
-    // Whoever chose the last of all ids, and was refused, ended the member.
+    // Refusing a watch with the largest possible ID must not crash the member.
     let last = WATCH.replace("{\"key\"", "{\"watch_id\":\"9223372036854775807\",\"key\"");
     let (refused, text) = caller.ask("", "watch", &last);
     assert!(last != WATCH && text.contains("invalid auth token"), "{text}");
@@ -320,8 +319,8 @@ fn a_watch_ends_with_the_right_to_read_and_not_with_the_token() {
     assert_eq!(lines(&caller.driver.text(watcher)), [format!(",{denied}")]);
 }
 
-/// Whoever changed a password and sent none, or its hash as newer clients may, let everybody in who said
-/// nothing.
+/// A password change with no password, or with only a hash as from newer clients, must not make the
+/// empty password valid.
 #[test]
 fn no_password_opens_an_account_that_has_only_a_hash() {
     let mut caller = Caller { driver: Driver::new(), connections: 10 };
@@ -349,7 +348,7 @@ fn no_password_opens_an_account_that_has_only_a_hash() {
     caller.log_in("b");
 }
 
-/// Whoever observed an election ended the member once his token had expired and another one led.
+/// A leader change after an observer's token has expired must not crash the member.
 #[test]
 fn who_observes_for_longer_than_his_token_lasts_is_told_so() {
     let mut caller = Caller { driver: Driver::new(), connections: 10 };
@@ -371,7 +370,7 @@ fn who_observes_for_longer_than_his_token_lasts_is_told_so() {
     assert!(told.contains("invalid auth token"), "{told}");
 }
 
-/// A page cannot send more of a body while it reads the answer, but through a socket it can.
+/// A browser cannot send more of a body while it reads the response, except over a WebSocket.
 #[test]
 fn a_socket_carries_a_stream_both_ways() {
     let socket = |path: &str, origin: &str| {
@@ -425,8 +424,8 @@ fn a_socket_carries_a_stream_both_ways() {
     assert!(text.starts_with("HTTP/1.1 403") && text.contains("--cors"), "{text}");
 }
 
-/// Documents of one body were all looked at before the first watch was there: a question about it was lost, and whoever
-/// cancelled it at once never heard that it had been created.
+/// The requests of one body take effect in order, so a progress or cancel request must find the
+/// watch that was created before it.
 #[test]
 fn what_is_asked_behind_a_watch_finds_it_there() {
     let rows = [

@@ -1,4 +1,4 @@
-//! The calls about members: how they are, in a sentence and in figures; and who led when.
+//! `Overview` and `Timeline`: the health and statistics of the members, and the history of leaders.
 
 use quorra_core::replica::{LeaderReason, Obstacle};
 use quorra_core::store::alarm::Kind;
@@ -41,7 +41,7 @@ impl Query for OverviewRequest {
     }
 }
 
-/// How the cluster is, what that means, and a word for the one who has to hurry.
+/// The cluster's health: a severity level, a one-line summary, and further detail.
 pub(super) fn verdict(standing: &Standing<'_>, view: View<'_>) -> (&'static str, String, String) {
     if let Some(dispute) = view.statistics.split.disputes().find(|it| !it.is_over) {
         return ("bad", format!("Two histories: {}.", dispute.summary), dispute.evidence.clone());
@@ -110,7 +110,8 @@ pub(super) fn verdict(standing: &Standing<'_>, view: View<'_>) -> (&'static str,
     ("good", format!("Healthy: {reachable}. {tolerance}"), then)
 }
 
-/// What keeps running members from making progress, each with a clause. A hung disk says more than its effects.
+/// What keeps running members from making progress, each with a description. Effects of a hung disk
+/// are omitted, because that is reported itself.
 pub(super) fn obstacles(standing: &Standing<'_>, view: View<'_>) -> Vec<(Obstacle, String)> {
     let name = |id| standing.name(id);
     let described = view.replica.obstacles().filter_map(|obstacle| {
@@ -206,7 +207,7 @@ fn member(standing: &Standing<'_>, seen: &Seen<'_>) -> Member {
     }
 }
 
-/// The ways between members: this one's, and what the others tell of theirs.
+/// The links between members, from this member's measurements and the others' reports.
 fn links(standing: &Standing<'_>, view: View<'_>) -> Vec<Link> {
     let me = view.replica.status().member;
     let mut links = Vec::new();

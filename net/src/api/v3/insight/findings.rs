@@ -1,5 +1,5 @@
-//! What is wrong, or will be: rules over what members say of themselves. Each has a name that stays, tells
-//! what it has seen and what follows from that, and ends with a command if one fixes it.
+//! Findings: rules that detect present or coming problems in the members' reports. Each has a
+//! stable ID, evidence, consequences, and a command if one fixes it.
 
 mod access;
 mod backup;
@@ -26,31 +26,31 @@ use crate::api::View;
 use crate::proto::insight::{self, FindingsRequest, FindingsResponse};
 use crate::statistics::{Condition, MemoryUse, Vitals};
 
-/// How long a disk or a link is slow, and a member a learner, before people hear of it.
+/// How long a disk or a link must be slow, and a member a learner, before that is reported.
 const SLOW_FOR: Duration = Duration::from_secs(15);
 const LEARNS_FOR: Duration = Duration::from_secs(600);
-/// How long before a quota is full, or a certificate ends, they do; in nanoseconds.
+/// How far ahead a full quota or an expiring certificate is reported, in nanoseconds.
 const NOTICE: i64 = 14 * 24 * HOUR;
 const HOUR: i64 = 3_600_000_000_000;
-/// A member that lags more entries than this, and longer.
+/// Replication lag is reported if it exceeds both of these.
 const LAG_ENTRIES: u64 = 1_000;
 const LAG_SECONDS: f64 = 3.0;
 const SKEW: Duration = Duration::from_secs(1);
-/// Elections within this time are counted, and so many are too many.
+/// More than `ELECTIONS_MAX` elections within this time are reported.
 const LATELY: Duration = Duration::from_secs(900);
 const ELECTIONS_MAX: usize = 2;
-/// The part of the quota, or of the memory limit, from which on people hear of it.
+/// The percentage of the quota, or of the memory limit, from which usage is reported.
 const FULL_PERCENT: u128 = 80;
 const FILES_MIN: u64 = 4_096;
 
-/// How much it matters.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Level {
-    /// Somebody waits.
+    /// Critical: clients are affected now.
     Bad,
-    /// Somebody will.
+    /// Warning: clients may be affected soon.
     Warn,
-    /// It could be better: nothing is wrong.
+    /// Info: nothing is broken, but the setup could be better.
     Advice,
 }
 
@@ -427,7 +427,7 @@ fn of_process(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>)
     }
 }
 
-/// What could be better where nothing is wrong.
+/// The info findings about the cluster's layout and storage use.
 fn advice(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>) {
     let mut advise = |id, what: &str, evidence: String, follows: &str, mend: &str| {
         let (what, follows, mend) = (what.to_owned(), follows.to_owned(), mend.to_owned());

@@ -1,5 +1,5 @@
-//! Whether a caller may be told, as things are now. Each API's users guard its keys, as the table
-//! in module `rights` has it.
+//! Authorizes a diagnostics call against the current state. Each API's users protect its keys, as
+//! in the table in module `rights`.
 
 use quorra_core::replica::{Credential, Need, Reply, Request as Question, Response as Content};
 use quorra_core::store::v2::Path;
@@ -14,16 +14,16 @@ use crate::api::v3::rights;
 use crate::grpc::{Code, Status};
 use crate::http::Headers;
 
-/// What it takes to be told.
+/// The permission that a call needs.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Right {
     V3(Need),
-    /// What a GET of it takes, with or without a slash behind it.
+    /// The permission for a v2 GET of the directory, with or without a trailing slash.
     V2Directory {
         path: Path,
         slash: bool,
     },
-    /// To see keys of both APIs: v3's `root`, or v2's where only its users count.
+    /// To see keys of both APIs: the v3 role `root`, or the v2 one if only v2 authentication is enabled.
     BothTrees,
 }
 
@@ -38,12 +38,13 @@ impl Right {
     }
 }
 
-/// A right, and what a caller has shown to either API.
+/// A required permission, and the caller's credentials for both APIs.
 #[derive(Debug)]
 pub(super) struct Guard {
     right: Right,
     v3: Credential,
-    /// To v2; or to v3, where any name will do: a token takes a leader, and a password does not.
+    /// The v2 credentials. For calls open to any v3 user, they may also be a v3 password: getting a
+    /// token needs a leader, and checking a password does not.
     said: Said,
 }
 
@@ -66,7 +67,7 @@ impl Guard {
         Self { right, v3, said }
     }
 
-    /// What the replica has to say before [`Self::judge`], if anything.
+    /// The request to the replica whose reply [`Self::judge`] needs, if any.
     pub(super) fn question(&self, view: View<'_>) -> Option<Question> {
         if let Some(need) = self.need_of_v3(view) {
             let password = self.password(view).filter(|_| need == Need::Name);
@@ -86,8 +87,9 @@ impl Guard {
 
     /// Fails unless the member has a state that may be shown.
     pub(super) fn check_state(&self, view: View<'_>) -> Result<(), Status> {
-        // It may not know yet who may see what; and what it has may be wrong.
-        // The overview must still explain a bootstrap or a repair that does not end.
+        // A member that has not caught up may lack the current permissions, and a fenced one may
+        // have wrong data. The overview must still explain a bootstrap or a repair that does not
+        // end.
         let can_explain = view.replica.knows_members() || view.replica.is_repairing();
         let is_overview = self.right == Right::V3(Need::Name) && can_explain;
         if !is_overview && (!view.replica.has_caught_up() || view.replica.is_fenced()) {
@@ -141,7 +143,7 @@ impl Guard {
         Some(Credential::Password(Box::new((user, password.clone(), view.asker))))
     }
 
-    /// None where v3's users have no say.
+    /// The v3 permission to check. None if v3 authentication is disabled or does not apply.
     fn need_of_v3(&self, view: View<'_>) -> Option<Need> {
         rights::rules(view)?;
         match &self.right {

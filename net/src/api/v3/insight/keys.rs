@@ -1,4 +1,4 @@
-//! The calls about keys: one level of names, a text in them, a key's past, what has changed, and when.
+//! The diagnostics calls about keys: `Children`, `Find`, `History`, `Changes` and `Times`.
 
 use bytes::Bytes;
 use prost::Message;
@@ -15,13 +15,13 @@ use crate::proto::insight::*;
 
 /// Keys that one call may visit: a few milliseconds.
 const VISITS: usize = 10_000;
-/// An answer ends with the row that makes it so long.
+/// A response ends once its rows reach this size.
 const ANSWER_BYTES: usize = 256 << 10;
 /// The longest text or delimiter that is looked for.
 const TEXT_BYTES_MAX: usize = 1_024;
 const POINTS: i64 = 60;
 const POINTS_MAX: i64 = 500;
-/// A revision is found by its time in so many steps.
+/// How many key visits one lookup of a revision by time counts as.
 const VISITS_OF_A_TIME: u64 = 20;
 
 impl Query for ChildrenRequest {
@@ -152,7 +152,7 @@ impl Query for HistoryRequest {
                 Version::Put(record) => {
                     let value = if self.values { record.value() } else { &[] };
                     bytes += value.len();
-                    // A longer value is told whole, and alone.
+                    // A value above the limit is returned intact, in a response of its own.
                     if bytes > ANSWER_BYTES && !versions.is_empty() {
                         break;
                     }
@@ -212,7 +212,7 @@ impl Query for TimesRequest {
     }
 }
 
-/// What time it was at which revision, as far as the past can be read.
+/// Maps times to revisions, within the uncompacted history.
 fn points(asked: &TimesRequest, view: View<'_>) -> Vec<Point> {
     let store = view.replica.state().v3();
     let now = view.now.wall.0;
@@ -223,7 +223,8 @@ fn points(asked: &TimesRequest, view: View<'_>) -> Vec<Point> {
         Some(Point { time: time / MILLISECOND, revision, undated })
     };
     if asked.at > 0 {
-        // Times are told without their fractions: a version is there at the time that it shows.
+        // Times are reported in whole milliseconds. Use the end of this one, so that a version is
+        // found at its reported time.
         let end = asked.at.saturating_mul(MILLISECOND).saturating_add(MILLISECOND - 1);
         return Vec::from_iter(point(end));
     }
@@ -236,7 +237,7 @@ fn points(asked: &TimesRequest, view: View<'_>) -> Vec<Point> {
     let oldest = (store.compact_revision() + 1).max(2);
     let first = made(oldest).filter(|first| *first > 0).unwrap_or(now).min(now);
     let step = (now - first) / (count - 1);
-    // The last one is now, whatever the clock says.
+    // The last point is always the current revision, even if the clock is wrong.
     let last = Point { time: now / MILLISECOND, revision: store.revision(), undated: false };
     (0..count - 1).filter_map(|place| point(first + step * place)).chain([last]).collect()
 }
@@ -253,7 +254,8 @@ fn check_length(text: &[u8]) -> Result<(), Status> {
     Ok(())
 }
 
-/// Looks at so many keys at most, and counts them against the caller's connection.
+/// Runs `look` with a budget of `most` key visits, and charges those that it uses to the caller's
+/// connection.
 fn visit<T>(most: usize, view: View<'_>, look: impl FnOnce(&v3::Store, &mut usize) -> T) -> T {
     let mut left = most;
     let found = look(view.replica.state().v3(), &mut left);

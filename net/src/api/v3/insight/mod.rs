@@ -1,13 +1,13 @@
-//! `quorra.Insight`: what people ask who look into a cluster. The page at `/ui/` and some commands
-//! of `quorractl` stand on it; `docs/reference/diagnostics-api.md` is the contract.
+//! `quorra.Insight`: the diagnostics API, used by the dashboard and by some `quorractl`
+//! subcommands. `docs/reference/diagnostics-api.md` is the contract.
 //!
-//! Every call reads what this member knows by itself, within bounds; the replica is asked for
-//! nothing but whether the caller may. So all of them work without a leader. Only `ClusterTop`
-//! and `MemberSeries` also wait for the other members.
+//! Every call reads a bounded amount of this member's local state, and uses the replica only for
+//! authorization and client limits. So all of them work without a leader. Only `ClusterTop` and
+//! `MemberSeries` also wait for the other members.
 //!
-//! A call goes in steps, most in one. **Its caller is judged anew before each step**, so a stream
-//! or a measurement ends with his rights. A stream's message is made when there is room for it:
-//! whoever reads slowly gets fewer, and nothing piles up.
+//! A call runs in steps, usually one. **The caller is authorized again before each step**, so a
+//! stream or a measurement ends when its permission is revoked. A stream's message is built only
+//! when there is room, so a slow client gets fewer messages and none pile up.
 
 mod cluster;
 mod cluster_top;
@@ -43,15 +43,16 @@ use crate::http::{Body, Request};
 use crate::proto::Declared;
 use crate::proto::insight::*;
 
-/// Rows of one answer.
+/// The maximum and the default number of rows in a response.
 const ROWS_MAX: usize = 1_000;
 const ROWS: usize = 200;
-/// So many bytes of an answer take as long to write as a key to visit.
+/// Encoding this many bytes of a response costs about as much as visiting one key.
 const BYTES_OF_A_VISIT: usize = 16;
-/// Streams of all clients: each costs something every second, though its client sends nothing.
+/// The limit on the streams of all clients. Each causes work every second, even if its client sends
+/// nothing.
 const STREAMS_MAX: usize = 256;
 const STREAM_INTERVAL: Duration = Duration::from_secs(1);
-/// The least pause behind a step whose caller is still being judged.
+/// The minimum delay of the next step while an authorization is still pending.
 const PERMISSION_POLL: Duration = Duration::from_millis(100);
 const MILLISECOND: i64 = 1_000_000;
 
@@ -87,7 +88,7 @@ trait Query: Declared + Default + 'static {
     /// What is kept from one step to the next.
     type State: Debug + Default;
 
-    /// What it takes to be told; or what is wrong with the request.
+    /// The permission that the request needs, or why it is invalid.
     fn right(&self) -> Result<Right, Status> {
         Ok(Right::V3(Need::Name))
     }
@@ -97,12 +98,12 @@ trait Query: Declared + Default + 'static {
 
     fn step(&self, state: &mut Self::State, view: View<'_>) -> Step<Self::Response>;
 
-    /// Whether the call goes on behind its first response.
+    /// Whether the call continues after its first response.
     fn is_stream(&self) -> bool {
         false
     }
 
-    /// When the step is due behind the one that begins now; none for a call of one step.
+    /// When the step after the current one is due. None for a call of one step.
     fn next_step(&self, _state: &Self::State, now: Instant) -> Option<Instant> {
         self.is_stream().then(|| now + STREAM_INTERVAL)
     }
@@ -121,7 +122,7 @@ struct Call<Q: Query> {
     state: Q::State,
     stage: Stage,
     next_step: Option<Instant>,
-    /// A stream's place among [`STREAMS_MAX`], once its caller was let in.
+    /// A stream's slot among [`STREAMS_MAX`], taken once its caller is authorized.
     permit: Option<Rc<()>>,
     /// None unless the call reads keys. Only such calls count against client limits.
     scan: Option<Scan>,
@@ -174,7 +175,7 @@ impl<Q: Query> Call<Q> {
         Outcome::Ask(Box::new(question))
     }
 
-    /// `reply` is what the replica says of the caller, if it was asked.
+    /// `reply` is the result of the replica's authorization check, if there was one.
     fn go_on(&mut self, reply: Option<Reply>, view: View<'_>) -> Outcome {
         self.stage = Stage::Time;
         let outcome = self.guard.judge(reply, view).and_then(|()| match self.query.is_stream() {
@@ -220,7 +221,7 @@ impl<Q: Query> Call<Q> {
         let format = self.stream.format;
         let body = format.write(&response);
         if let Body::Full(bytes) = &body {
-            // A connection that asks much has to wait for its turn.
+            // Charge the response to the connection's work budget, so that it cannot starve others.
             looked.add((bytes.len() / BYTES_OF_A_VISIT) as u64);
         }
         Ok(self.stream.answer(format.succeeded(body), view))

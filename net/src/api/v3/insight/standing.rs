@@ -1,4 +1,4 @@
-//! How the members stand, as this one sees it: by what each has said of itself in the last seconds.
+//! The state of all members as this one sees it, from the vitals that each has sent recently.
 
 use quorra_core::identity::MemberId;
 use quorra_core::raft::RoleName;
@@ -8,7 +8,7 @@ use quorra_core::time::{Duration, WallTime};
 use crate::api::View;
 use crate::statistics::{DiskHang, Heard, Vitals};
 
-/// Who has said nothing for so long is silent.
+/// A member that has sent no vitals for this long is unreachable.
 const SILENT_AFTER: Duration = Duration::from_secs(5);
 
 /// What a member does.
@@ -19,11 +19,11 @@ pub(super) enum Role {
     Learns,
     /// It asks for votes, or waits for a leader.
     Asks,
-    /// This member does not hear it, since then.
+    /// It has been unreachable from this member since this time.
     Silent(WallTime),
 }
 
-/// A member and its figures: the last ones, if it is silent.
+/// A member and its vitals, which are the last known ones if it is unreachable.
 #[derive(Debug)]
 pub(super) struct Seen<'a> {
     pub(super) member: &'a Member,
@@ -33,16 +33,16 @@ pub(super) struct Seen<'a> {
     pub(super) behind: u64,
     /// How far its clock is ahead of this member's, in nanoseconds.
     pub(super) ahead: i64,
-    /// None if it is silent: that says more.
+    /// None if the member is unreachable, which is reported instead.
     pub(super) disk_hang: Option<DiskHang>,
 }
 
-/// All members, by their names.
+/// All members, sorted by name.
 #[derive(Debug)]
 pub(super) struct Standing<'a> {
     pub(super) members: Vec<Seen<'a>>,
     pub(super) leader: Option<MemberId>,
-    /// Entries that were committed a second, of late.
+    /// The recent commit rate, in entries per second.
     pub(super) entries: f64,
 }
 
@@ -67,7 +67,7 @@ impl<'a> Standing<'a> {
             let heard = peer.map(|peer| &peer.heard);
             let last = heard.and_then(|heard| heard.last.as_ref());
             let is_heard = last.is_some_and(|(at, _)| view.now.monotonic.since(*at) < SILENT_AFTER);
-            // A frozen member keeps its connections, and is silent since its last word.
+            // A frozen member keeps its connections, so it counts as unreachable since its last vitals.
             let spoke = heard
                 .zip(last)
                 .map(|(heard, (_, said))| WallTime(said.wall.saturating_sub(heard.ahead)));
@@ -99,18 +99,18 @@ impl<'a> Standing<'a> {
         self.members.iter().filter(|seen| !seen.member.is_learner).count()
     }
 
-    /// Voters that are heard.
+    /// The number of reachable voters.
     pub(super) fn answering(&self) -> usize {
         let is_there = |seen: &&Seen<'_>| !seen.member.is_learner && !seen.is_silent();
         self.members.iter().filter(is_there).count()
     }
 
-    /// How many voters have to be there.
+    /// The size of a quorum.
     pub(super) fn needed(&self) -> usize {
         self.voters() / 2 + 1
     }
 
-    /// The voters that are heard, but whose disk hangs.
+    /// The reachable voters whose disk hangs.
     pub(super) fn hung(&self) -> impl Iterator<Item = &Seen<'a>> {
         self.members.iter().filter(|seen| !seen.member.is_learner && seen.disk_hang.is_some())
     }
@@ -120,7 +120,7 @@ impl<'a> Standing<'a> {
         self.answering() - self.hung().count()
     }
 
-    /// How many more may go.
+    /// How many more failures the cluster tolerates.
     pub(super) fn margin(&self) -> usize {
         self.working().saturating_sub(self.needed())
     }
@@ -131,12 +131,12 @@ impl<'a> Standing<'a> {
         known.map_or_else(|| id.to_string(), Seen::name)
     }
 
-    /// How many seconds a member lags; zero where nobody writes.
+    /// A member's replication lag in seconds. Zero if the cluster commits almost nothing.
     pub(super) fn late(&self, seen: &Seen<'_>) -> f64 {
         if self.entries < 1.0 { 0.0 } else { seen.behind as f64 / self.entries }
     }
 
-    /// How far a member's clock is ahead of the median of those that are heard, in nanoseconds.
+    /// How far a member's clock is ahead of the median of the reachable members, in nanoseconds.
     pub(super) fn skew(&self, seen: &Seen<'_>) -> i64 {
         let heard = self.members.iter().filter(|seen| !seen.is_silent());
         let mut clocks: Vec<_> = heard.map(|seen| seen.ahead).collect();
@@ -144,7 +144,7 @@ impl<'a> Standing<'a> {
         seen.ahead.saturating_sub(clocks.get(clocks.len() / 2).copied().unwrap_or(0))
     }
 
-    /// Since when the leader leads, as it says itself.
+    /// When the leader was elected, by its own report.
     pub(super) fn led_since(&self) -> Option<i64> {
         let leader = self.members.iter().find(|seen| seen.role == Role::Leads)?;
         leader.vitals.map(|vitals| vitals.leads_since).filter(|since| *since > 0)
@@ -164,7 +164,7 @@ impl Seen<'_> {
     }
 }
 
-/// Whether this member asks for votes by itself.
+/// Whether this member is a candidate or a pre-candidate.
 pub(super) fn campaigns(view: View<'_>) -> bool {
     matches!(view.replica.status().role, RoleName::PreCandidate | RoleName::Candidate)
 }

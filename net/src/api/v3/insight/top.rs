@@ -18,7 +18,7 @@ use crate::statistics::{Grouping, Measurements, Phase, Sizes, Traffic};
 const DEPTH: usize = 2;
 const DEPTH_MAX: usize = 32;
 const SECONDS_MAX: i64 = 60;
-/// Between two slices of a scan, for everybody else.
+/// The pause between two slices of a scan, which lets other requests run.
 const PAUSE: Duration = Duration::from_millis(1);
 
 impl Query for TopRequest {

@@ -11,11 +11,11 @@ use crate::grpc::Code;
 use crate::proto::reflection::*;
 use crate::proto::schema::{Descriptor, Enumeration, Field, FieldKind};
 
-/// All that reflection tells.
+/// The descriptors that reflection serves.
 #[derive(Debug)]
 pub(in crate::api::v3) struct Catalog {
     services: &'static [Service],
-    /// By their names, each followed by all that it depends on.
+    /// The encoded files by name, each followed by its transitive dependencies.
     files: BTreeMap<String, Vec<Bytes>>,
     /// The packages of services, methods, messages and enums, by their full names.
     symbols: BTreeMap<String, &'static str>,
@@ -93,7 +93,7 @@ impl Draft {
             let described = self.described(package, name);
             described.field = field;
             described.oneof_decl.extend(oneof.map(|it| OneofDescriptorProto { name: it.into() }));
-            // Each optional field is a oneof of its own, behind the real one.
+            // Each optional field gets a synthetic oneof, which must follow the real one.
             let optional = described.field.iter_mut().filter(|field| field.proto3_optional);
             for (index, field) in (i32::from(oneof.is_some())..).zip(optional) {
                 field.oneof_index = Some(index);
@@ -149,7 +149,7 @@ impl Draft {
         }
     }
 
-    /// Notes that the package `user` needs a type. Whether nobody did before.
+    /// Records that the package `user` needs a type. Returns whether this is the type's first use.
     fn is_first_use(&mut self, user: &str, package: &'static str, name: &str) -> bool {
         let (imports, needed) = (&mut self.file(user).dependency, file_name(package));
         if user != package && !imports.contains(&needed) {
@@ -167,7 +167,7 @@ impl Draft {
         })
     }
 
-    /// Where a message is described; the place is made if there is none.
+    /// The descriptor of a message, which is created if it is missing.
     fn described(&mut self, package: &str, name: &str) -> &mut DescriptorProto {
         let (siblings, name) = match name.rsplit_once('.') {
             Some((outer, name)) => (&mut self.described(package, outer).nested_type, name),

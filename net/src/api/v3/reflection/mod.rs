@@ -1,7 +1,7 @@
-//! gRPC's server reflection: tools such as grpcurl ask what there is, and need no `.proto` files.
+//! gRPC server reflection, with which tools such as grpcurl discover the API without `.proto` files.
 //!
-//! It tells nothing but published contracts, so anybody may ask. A stream holds one request
-//! at a time, whose answer is made when there is room for it.
+//! It reveals only published schemas, so it needs no authentication. A stream holds one request at
+//! a time, whose response is built when there is room.
 
 mod catalog;
 
@@ -19,7 +19,7 @@ pub(super) use catalog::Catalog;
 struct Reflection {
     stream: Stream,
     catalog: &'static Catalog,
-    /// Asked, and not answered.
+    /// The request that awaits its response.
     request: Option<ServerReflectionRequest>,
     /// The client sends no more.
     is_complete: bool,
