@@ -2,9 +2,9 @@
 //! how long.
 //!
 //! ```text
-//! members' bytes, the disk's answers     a process that stood still must read the heartbeats that it
-//!                                        missed before it may think of campaigning
-//! time, then who has come in
+//! input from peers and the disk          a process that was paused must read the heartbeats that it
+//!                                        missed before it may start an election
+//! timers, then new connections
 //! clients, round robin                   until the turn's budget is spent
 //! clients with long responses            one piece each, for a shorter time
 //! one flush

@@ -13,8 +13,7 @@ const URL_BYTES_MAX: usize = 512;
 /// The URLs trimmed and sorted, as a member's id is hashed over them.
 ///
 /// # Errors
-/// What etcd says of the first URL that is none: it needs a scheme, an address with a port, and
-/// nothing behind it.
+/// etcd's message for the first invalid URL. A URL needs a scheme, a host and a port, and no path.
 pub(super) fn checked(urls: &[String]) -> Result<Vec<String>, String> {
     if urls.is_empty() {
         return Err("no valid URLs given".to_owned());

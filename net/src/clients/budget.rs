@@ -36,9 +36,8 @@ const SERVED_PER_TURN: usize = 64;
 /// Tracks how many bytes the connections buffer.
 ///
 /// # Invariants
-/// - `held_bytes` is what all connections hold, as far as they were counted, and `due_bytes` what
-///   their requests hold that are being answered.
-/// - `large` are those that hold more than a little.
+/// - `held_bytes` and `due_bytes` are the sums of the connections' fields of the same names.
+/// - `large` has exactly the connections that buffer more than `LITTLE_BYTES`.
 #[derive(Debug)]
 pub(crate) struct Budget {
     bytes_max: usize,

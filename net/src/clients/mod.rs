@@ -5,7 +5,7 @@
 //! connection is read, paused, reported as writable, timed out and closed.
 //!
 //! # Invariants
-//! - A connection stands in each queue at most once, and has at most one timer.
+//! - A connection is in each queue at most once, and has at most one timer.
 //! - One that is closing has no calls, and is forgotten when its output is written.
 
 mod budget;

@@ -18,18 +18,17 @@
 //! ```text
 //! Received -> connection   sniffed once: HTTP/1.1, HTTP/2, or another member
 //!          -> protocol     an event: a request, whole
-//!          -> api          answered at once, or a call that waits beside a question
+//!          -> api          an immediate response, or a waiting call and a request to the replica
 //!          -> replica      under a RequestId; this turn's Flush makes the batch
-//! effect   -> the call     hears the reply, answers
+//! effect   -> the call     turns the reply into a response
 //!          -> protocol     bytes; one Write for each connection at the turn's end
 //! ```
 //!
 //! # Invariants
-//! - A request that the replica was asked has one owner: a call on a stream of a connection, or
-//!   the publishing. When the owner goes, the replica is told to cancel it, unless the call has
-//!   something left to do.
-//! - The work of a turn does not grow with the number of connections: what has more to do stands in
-//!   a queue, what waits for time in an ordered set.
+//! - Each open request to the replica has one `Owner`, usually a client's call. When a call ends,
+//!   its requests are canceled, except one whose reply its cleanup needs.
+//! - The work of a turn does not grow with the number of connections: those with pending work are
+//!   in a queue, and timers are in an ordered set.
 //! - A connection holds a bounded number of bytes: what does not fit is not read ([`Action::Pause`]).
 
 mod accesses;

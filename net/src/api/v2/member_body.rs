@@ -13,7 +13,7 @@ use crate::go;
 /// The URLs that a body names.
 ///
 /// # Errors
-/// What Go says of it.
+/// Go's error message for an invalid body.
 pub(super) fn peer_urls(body: &[u8]) -> Result<Vec<String>, String> {
     let text = String::from_utf8_lossy(body);
     match serde_json::from_str(&text) {

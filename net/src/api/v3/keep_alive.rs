@@ -27,7 +27,7 @@ const RENEWAL_BYTES: usize = 256;
 /// A stream of messages that keep leases alive.
 ///
 /// # Invariants
-/// - `told` is the place of the first of `open` among all that was asked.
+/// - `told` is the sequence number of the first renewal in `open`.
 #[derive(Debug)]
 struct KeepAlives {
     stream: Stream,

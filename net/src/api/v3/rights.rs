@@ -4,14 +4,14 @@
 //! by v3 auth if it is enabled, and otherwise by v2 auth, so that neither API can be used to bypass
 //! the other:
 //!
-//! | asked | nobody's users count | only v2's | v3's, and perhaps v2's |
+//! | operation | auth disabled | only v2 auth enabled | v3 auth enabled |
 //! | --- | --- | --- | --- |
-//! | v3's keys, leases and watches; members, status, alarms | anybody | anybody | v3's rights |
+//! | v3's keys, leases and watches; members, status, alarms | anybody | anybody | v3 permissions |
 //! | to change v3's users and roles, or the limits of clients | anybody | v2's role `root` | v3's role `root` |
 //! | to add, remove, change or promote a member through v3; to finalize an upgrade | anybody | v2's role `root` | v3's role `root` |
 //! | to change members through v2 | anybody | v2's role `root` | nobody |
-//! | to change v2's users and roles | anybody | v2's role `root` | the same; nobody, if v2's do not count |
-//! | v2's keys | anybody | v2's rights | v2's rights, if they count |
+//! | to change v2's users and roles | anybody | v2's role `root` | v2's `root`; nobody without v2 auth |
+//! | v2's keys | anybody | v2 permissions | v2 permissions, if v2 auth is enabled |
 //! | v2's keys and users in a snapshot; its keys in `Top` | anybody | v2's role `root` | v3's role `root` |
 //!
 //! As in etcd, a v3 user presents a token, in the call's metadata or the gateway's `Authorization`
@@ -95,7 +95,7 @@ pub(super) fn by_client(credential: &Credential, question: Question) -> Question
 /// Begins to authorize a request.
 ///
 /// # Errors
-/// He may not.
+/// The caller is denied.
 pub(super) fn check(
     question: Question,
     credential: &Credential,
@@ -158,7 +158,7 @@ impl Held {
     /// Continues the authorization with the replica's reply.
     ///
     /// # Errors
-    /// The caller may not ask this, or it could not be found out.
+    /// The caller is denied, or the replica could not complete the check.
     pub(super) fn go_on(
         self,
         said: &Result<Content, Failure>,

@@ -192,7 +192,7 @@ fn rows() -> impl Iterator<Item = (&'static Service, &'static Method)> {
 /// The method that a gRPC path names.
 ///
 /// # Errors
-/// That there is none, as grpc-go words it.
+/// grpc-go's error for an unknown service or method.
 pub(in crate::api) fn route_of_call(path: &[u8]) -> Result<Route, Status> {
     let unknown = |reason: String| Status::new(Code::Unimplemented, reason);
     let text = String::from_utf8_lossy;

@@ -27,7 +27,7 @@ enum Stage {
 }
 
 /// # Invariants
-/// - Everything before `next` was told; and, while there is no `start`, everything that is shown.
+/// - All events before `next` were sent. For a live watch without `start`, so were all visible ones.
 #[derive(Debug)]
 pub(super) struct Cursor {
     /// Shared with the store.
