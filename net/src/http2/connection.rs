@@ -26,38 +26,38 @@ use super::stream::{BodyWindow, ReceiveWindow, Stream};
 use crate::api::v3::http_api;
 use crate::http::{Event, Limits, Protocol, Response, StreamId, give_back};
 
-/// How far the connection's window is opened, and kept open: what holds a body back is the window
-/// of its stream.
+/// The connection's receive window. It is always replenished: backpressure uses the streams' windows.
 const CONNECTION_WINDOW: u32 = 64 << 20;
-/// Bytes of all requests that are not complete or not handed out; others are refused beyond. There
-/// is always room for the largest.
+/// The limit on bytes of incomplete or undelivered requests, beyond which requests are refused. It is raised
+/// if the largest allowed request needs more.
 const HELD_BYTES_MAX: usize = 64 << 20;
-/// Response bytes of a class that wait for the peer's windows before no further request of it begins.
+/// While more response bytes of a class than this are unsent, further requests of that class are deferred.
 const WAITING_BYTES_MAX: usize = 16 << 20;
-/// What an answer counts for that is due: how long it will be is not known before it is there.
+/// The assumed size of a response that has not been produced yet.
 const DUE_BYTES: usize = 16 << 10;
 /// How much other responses may send between two frames of large ones.
 const PASSING_BYTES_MAX: usize = 64 << 10;
-/// Events that may wait for the driver before no more is read: one may be five bytes on the wire, and
-/// hundreds here.
+/// Reading pauses when more events than this are queued. Five bytes on the wire can become an event of
+/// hundreds.
 const EVENTS_MAX: usize = 1_024;
 
-/// How much of what one connection sends is read at once, as the reader counts work: a few
-/// hundred microseconds of it. The rest has to wait until the others had their turn.
+/// The limit on `Reader::work` per read, a few hundred microseconds. The remaining input waits until other
+/// connections have been served.
 const WORK_MAX: usize = 1 << 20;
 
-/// A body that is asked for when there is room is asked for so much at least: what the window does
-/// not take waits.
+/// The smallest piece requested from a pulled body. Bytes that exceed the window are buffered.
 const PIECE_BYTES_MIN: usize = 4 << 10;
-/// Bytes of such pieces that wait before only those are asked whose readers take them at once: what a
-/// watch has to say neither waits until large answers are read, nor gathers here.
+/// Above this many buffered bytes of pulled bodies, more is pulled only if the connection can send it at
+/// once. Watch events thus neither wait for large responses nor pile up here.
 const PIECES_BYTES_MAX: usize = 256 << 10;
-/// How many times as much may wait before nobody is asked: a piece may be a single large event, with the
-/// pair before it.
+/// Pulling stops entirely at this multiple of that limit. The margin is needed because one piece may be a
+/// large event with its previous key-value pair.
 const PIECES_PART: usize = 16;
 
-/// Appends a stream to one of the queues. Those that have gone stand there until they are met, which may
-/// be never while a window is closed: there are no more of them than of those that are there.
+/// Appends a stream to a queue.
+///
+/// Closed streams stay queued until they are popped, which may never happen while a window is closed, so they
+/// are purged when the queue is twice as long as the stream table.
 fn line_up(queue: &mut VecDeque<u32>, id: u32, streams: &BTreeMap<u32, Box<Stream>>) {
     if queue.len() > 2 * streams.len() {
         queue.retain(|id| streams.contains_key(id));
@@ -68,10 +68,10 @@ fn line_up(queue: &mut VecDeque<u32>, id: u32, streams: &BTreeMap<u32, Box<Strea
 /// The requests of one [`Class`].
 #[derive(Debug, Default)]
 struct Share {
-    /// Those that may not begin yet, in order.
+    /// Deferred requests, in arrival order.
     late: VecDeque<Event>,
     large: Large,
-    /// The number of those that were handed out and not answered, and what they hold.
+    /// The number and size of the delivered requests that have no response yet.
     due: usize,
     due_bytes: usize,
 }
@@ -79,31 +79,31 @@ struct Share {
 /// The server's side of an HTTP/2 connection.
 ///
 /// # Invariants
-/// - A stream is in the table from its head until both sides have ended it.
-/// - A stream is in `ready` or `ready_large` at most once, exactly if its flag says so.
-/// - `held_bytes` is the sum of what all streams' incoming sides and all events hold, and of what
-///   clients were promised that may still come.
-/// - A stream whose flag says so is in `pulled` once. Others that stand there are passed over.
-/// - Messages of a call are told in order: while some stand in its inbox, others join them.
+/// - A stream is in the table from its headers until both sides have ended it.
+/// - A stream is in `ready` or `ready_large` at most once, exactly if its `ready` flag is set.
+/// - `held_bytes` is the sum of all streams' buffered input, all queued events, and the unused receive window
+///   granted beyond the initial one.
+/// - A stream whose `pulled` flag is set is in `pulled` once. Other IDs in that queue are skipped.
+/// - A call's messages are delivered in order: while its inbox has messages, new ones are appended there.
 #[derive(Debug)]
 pub struct Connection {
     limits: Limits,
     secure: bool,
-    /// Bytes of an incomplete frame (or of the preface), behind those that are still to be read.
+    /// Unparsed input, which may end with an incomplete frame or preface.
     pending: BytesMut,
-    /// There may be whole frames among them: reading them all was too much work.
+    /// Parsing stopped at `WORK_MAX`, so `pending` may contain complete frames.
     is_behind: bool,
     /// The peer will send no more.
     ended: bool,
     reader: Reader,
-    /// Boxed: the oldest goes first, and all others of its node would be moved.
+    /// Boxed because the oldest stream is usually removed first, which shifts the rest of its B-tree node.
     streams: BTreeMap<u32, Box<Stream>>,
     last_stream: u32,
     events: VecDeque<Event>,
     shares: [Share; Class::COUNT],
-    /// The number of late requests in all shares.
+    /// The number of deferred requests of all classes.
     late: usize,
-    /// Streams whose messages have waited and may go on.
+    /// Streams whose inbox can be delivered again.
     resumed: VecDeque<u32>,
     /// How many streams have an inbox.
     inboxes: usize,
@@ -113,14 +113,14 @@ pub struct Connection {
     ready_large: VecDeque<u32>,
     /// What the streams of `ready` have sent since the last frame of a large response.
     passed_bytes: usize,
-    /// Streams that have sent all that they were given, and may send more.
+    /// Streams with a pulled body that are ready for its next piece.
     pulled: VecDeque<u32>,
     unsent: Unsent,
     held_bytes: usize,
     held_bytes_max: usize,
-    /// Windows are opened no further when so much is held.
+    /// The memory budget. No window is granted that would take `held_bytes` above it.
     room: usize,
-    /// Streams whose bodies wait for room, in the order of their asking.
+    /// Streams that wait for memory to receive more of their bodies, oldest first.
     hungry: VecDeque<u32>,
     receiving: ReceiveWindow,
     stall_check: Option<StallCheck>,
@@ -177,8 +177,7 @@ impl Connection {
         }
     }
 
-    /// Reads as many frames as there are, unless they are too much work; says how many bytes they
-    /// were.
+    /// Processes complete frames, up to `WORK_MAX`. Returns the number of bytes consumed.
     fn read(&mut self, now: Instant, input: &[u8]) -> Result<usize, Fault> {
         let mut rest = input;
         self.reader.work = 0;
@@ -204,7 +203,7 @@ impl Connection {
         Ok(input.len() - rest.len())
     }
 
-    /// Reads what has come and was not read yet.
+    /// Processes the buffered input.
     fn read_pending(&mut self, now: Instant) -> Result<(), Fault> {
         let mut pending = std::mem::take(&mut self.pending);
         let read = self.read(now, &pending)?;
@@ -214,7 +213,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Afterwards: sends what can be sent, or says why nothing more will be.
+    /// Sends pending data after a read, or GOAWAY if the read has failed.
     fn after_reading(&mut self, read: Result<(), Fault>) {
         match read {
             Ok(()) if self.ended && !self.is_behind => self.end_input(),
@@ -223,7 +222,8 @@ impl Connection {
         }
     }
 
-    /// Nothing more will come. What is whole is answered; nobody can open a window any more.
+    /// Handles the end of input. Incomplete requests are dropped. Complete ones get responses, as far as the
+    /// current windows allow.
     fn end_input(&mut self) {
         self.shut_down();
         let unfinished = |stream: &Stream| !stream.told && stream.incoming.is_unfinished();
@@ -292,7 +292,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Ends a stream by an error of the peer's.
+    /// Sends `RST_STREAM` and drops the stream.
     fn reset(&mut self, id: u32, error: ErrorCode) {
         self.sender.reset(id, error);
         self.forget(id);
@@ -326,7 +326,7 @@ impl Connection {
             self.sender.give_up_table();
         }
         if let Some(window) = settings.window_initial {
-            // The work is that of a frame for each stream.
+            // This updates every stream, so it is charged as one frame per stream.
             self.reader.count_empty(now, self.streams.len())?;
             self.on_window_initial(window)?;
         }
@@ -342,7 +342,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Ends the connection by an error of the peer's.
+    /// Sends GOAWAY for a connection error, and drops all streams.
     fn fail(&mut self, Fault(error, text): Fault) {
         frame::put_go_away(&mut self.sender.output, self.last_stream, error, text.as_bytes());
         self.stop();
@@ -358,15 +358,15 @@ impl Connection {
         self.is_behind = false;
     }
 
-    /// Whether another request may be begun: not while too many answers are not read. Those that
-    /// are due count as well, or all would be begun before the first answer is there.
+    /// Whether another request of this class may start, given the unsent responses. Outstanding responses
+    /// count too, or all requests would start before the first response exists.
     fn may_begin(&self, class: usize) -> bool {
         let share = &self.shares[class];
         let waiting_bytes = self.unsent.bytes[class] + share.due_bytes + share.due * DUE_BYTES;
         waiting_bytes <= WAITING_BYTES_MAX.min(self.room) && share.large.has_room()
     }
 
-    /// A class whose first late request may begin now.
+    /// A class whose first deferred request may start now.
     fn resumable(&self) -> Option<usize> {
         if self.late == 0 {
             return None;
@@ -375,14 +375,14 @@ impl Connection {
             .find(|class| !self.shares[*class].late.is_empty() && self.may_begin(*class))
     }
 
-    /// Whether so much waits here that nothing more is begun.
+    /// Whether so much input is buffered that requests must be refused.
     pub(super) fn is_crowded(&self) -> bool {
         let events = self.events.len() + self.late;
         let many_wait = events > EVENTS_MAX && self.held_bytes > self.room;
         many_wait || self.held_bytes > self.held_bytes_max
     }
 
-    /// Whether an event is still of interest: streams may have gone since it was noted.
+    /// Whether a queued event should still be delivered. Its stream may have closed meanwhile.
     fn is_current(&self, event: &Event) -> bool {
         let stream = |id| self.streams.get(id);
         match event {
@@ -446,7 +446,8 @@ impl Protocol for Connection {
                 stream.told = true;
                 stream.class = class.unwrap_or_default();
                 let was_late = std::mem::take(&mut stream.late);
-                // Nobody waits for an answer to what may never be asked, or may never change.
+                // Bidirectional streams and long polls may never get a response, so none is counted as
+                // outstanding.
                 if !request.is_conversation() && !http_api::is_waiting(request) {
                     stream.due_bytes = bytes;
                     let share = &mut self.shares[stream.class as usize];
@@ -472,12 +473,13 @@ impl Protocol for Connection {
     }
 
     fn next_pull(&mut self) -> Option<(StreamId, usize)> {
-        // Where others wait, too, a small piece takes its turn among them. What is asked for may be
-        // larger than its stream's window, and waits then.
+        // Even if other data is queued, a small piece is pulled, so that the stream gets its share. A piece
+        // larger than the stream's window is buffered.
         let is_full = self.sender.output.len() >= sender::OUTPUT_BYTES_TARGET;
         let window = if is_full { 0 } else { self.sender.window };
         let (waiting, most) = (self.unsent.pieces_bytes, PIECES_BYTES_MAX.min(self.room));
-        // While the connection's window is open, what waits does so for readers of other streams.
+        // While the connection's window is open, the buffered pieces are blocked only by their own streams'
+        // windows, and should not hold up other streams.
         if waiting > most && (window <= 0 || waiting > PIECES_PART * most) {
             return None;
         }
@@ -552,7 +554,7 @@ impl Protocol for Connection {
             self.passed_bytes = if has_passed { 0 } else { self.passed_bytes + sent };
         }
         if self.ended && !self.is_behind && self.sender.output.is_empty() {
-            // All that still waits needs a window, and nobody will open one.
+            // The remaining responses need a window update, which a half-closed client cannot send.
             let has_window = self.sender.window > 0;
             self.forget_all(|stream| {
                 let can_go_on = stream.pulled && has_window;

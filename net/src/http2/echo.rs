@@ -1,9 +1,9 @@
-//! Answers to a client's pings, and their pace.
+//! Paces the acknowledgements of a client's pings.
 //!
-//! grpc-go pings whenever data reaches it and no ping is out, to learn how large a window is worth
-//! having. Answered at once, a client of small calls pings for each of them, which doubles the
-//! reads and writes of both sides. So while too little is sent for any window to matter, such pings
-//! are answered no more often than every [`INTERVAL`].
+//! To estimate the bandwidth-delay product, grpc-go pings whenever it receives data and has no ping
+//! outstanding. With immediate acknowledgements, a client pings once per small call, which doubles the reads
+//! and writes on both sides. So while too little is sent for the window size to matter, such pings are
+//! acknowledged at most once per [`INTERVAL`].
 //!
 //! The invariant: every ping is answered, in order, and none waits longer than that.
 
@@ -13,13 +13,13 @@ use super::frame;
 use super::sender::Sender;
 
 const INTERVAL: Duration = Duration::from_millis(10);
-/// Data between two pings that makes no client want a larger window: half of the smallest.
+/// Less data than this between two pings makes no client enlarge its window. It is half the default window.
 const LITTLE_BYTES: u64 = 32 << 10;
 
-/// What a connection remembers of the pings that it answers.
+/// The pacing state of one connection.
 #[derive(Debug, Default)]
 pub(super) struct Echo {
-    /// When the interval behind the last answer is over.
+    /// One `INTERVAL` after the last acknowledgement.
     next: Instant,
     /// The data that had been sent when the last ping came.
     data_bytes: u64,
@@ -38,7 +38,7 @@ impl Echo {
         }
     }
 
-    /// When [`Self::answer`] is wanted at the latest.
+    /// The deadline for calling [`Self::answer`].
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.waiting.map(|_| self.next)
     }
@@ -60,7 +60,7 @@ mod tests {
     fn only_a_ping_that_follows_little_data_closely_waits() {
         let (mut echo, mut sender) = (Echo::default(), Sender::default());
         let at = |milliseconds: u64| Instant(milliseconds * 1_000_000);
-        // When a ping comes, behind how much data, which are answered then, and the deadline.
+        // The ping's time, the data sent before it, the pings acknowledged then, and the deadline.
         let rows: [(u8, u64, &[u8], Option<Instant>); 7] = [
             (0, 100, &[0], None),
             (1, 0, &[1], None),

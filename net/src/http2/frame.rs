@@ -71,7 +71,7 @@ pub(super) enum ErrorCode {
 /// The head of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Head {
-    /// The payload's.
+    /// The length of the payload.
     pub(super) bytes: usize,
     pub(super) kind: Kind,
     pub(super) flags: u8,
@@ -95,7 +95,7 @@ impl Head {
     }
 }
 
-/// A payload without its padding; none if it is longer than the payload (RFC 9113, 6.1).
+/// Strips the padding. `None` if the padding is longer than the payload (RFC 9113, 6.1).
 pub(super) fn without_padding<'a>(head: &Head, payload: &'a [u8]) -> Option<&'a [u8]> {
     if !head.has(PADDED) {
         return Some(payload);
@@ -135,19 +135,19 @@ pub(super) fn put_ping(out: &mut BytesMut, flags: u8, payload: [u8; 8]) {
     out.put_slice(&payload);
 }
 
-/// Appends the end of a stream by an error.
+/// Appends `RST_STREAM`.
 pub(super) fn put_reset(out: &mut BytesMut, stream: u32, error: ErrorCode) {
     put_head(out, 4, 3, 0, stream);
     out.put_u32(error as u32);
 }
 
-/// Appends more room for a stream, or for the connection (stream 0).
+/// Appends `WINDOW_UPDATE` for a stream, or for the connection (stream 0).
 pub(super) fn put_window_update(out: &mut BytesMut, stream: u32, bytes: u32) {
     put_head(out, 4, 8, 0, stream);
     out.put_u32(bytes);
 }
 
-/// Appends the end of the connection: streams above `last` were not looked at.
+/// Appends `GOAWAY`. Streams above `last` were not processed.
 pub(super) fn put_go_away(out: &mut BytesMut, last: u32, error: ErrorCode, debug: &[u8]) {
     put_head(out, 8 + debug.len(), 7, 0, 0);
     out.put_u32(last);

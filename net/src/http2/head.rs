@@ -7,9 +7,10 @@ use crate::http::{Headers, Method, Request, Response};
 
 /// What one field costs beside its text (RFC 9113, 6.5.2).
 const FIELD_BYTES: usize = 32;
-/// What may come out of HPACK's tables for one request: whoever names an entry once needs no more
-/// than the four kilobytes of the table and a few of the standard's. Whoever names one again and
-/// again has a few bytes stand for a megabyte.
+/// The limit on header bytes that one request may take from the HPACK tables.
+///
+/// Referencing each entry once needs only the 4 KiB dynamic table and the static table. Repeated references
+/// could expand a few bytes to a megabyte (an HPACK bomb).
 const KNOWN_BYTES_MAX: usize = 16 << 10;
 
 /// A request's head while its fields come in.
@@ -23,28 +24,28 @@ pub(super) struct HeadReader {
     malformed: bool,
     rpc: bool,
     encoding: Option<Bytes>,
-    /// Where in the headers the host stands.
+    /// The position of `host` in `headers`.
     host: Option<usize>,
     bytes: usize,
     bytes_max: usize,
-    /// The part of `bytes` that the tables have given.
+    /// The part of `bytes` that came from the HPACK tables.
     known_bytes: usize,
     too_large: bool,
 }
 
-/// What a whole list of fields is.
+/// The result of parsing a complete header list.
 #[derive(Debug)]
 pub(super) enum Head {
     /// A request; its body is still empty.
     Request(Request),
-    /// A request that is not looked at, and its answer.
+    /// A request that is refused with this response, without reaching the API.
     Refused(Response),
     /// Not a request (RFC 9113, 8.1.1): a stream error.
     Malformed,
 }
 
 impl HeadReader {
-    /// No fields yet; they may have so many bytes in all.
+    /// Starts a header list whose size is limited to `bytes_max`.
     pub(super) fn new(bytes_max: usize) -> Self {
         Self {
             method: None,
@@ -63,12 +64,12 @@ impl HeadReader {
         }
     }
 
-    /// What those fields have cost that were looked at (RFC 9113, 6.5.2).
+    /// The size of the fields processed so far (RFC 9113, 6.5.2).
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The next field; so many bytes of it were known before.
+    /// Adds a field, of which `known_bytes` came from the HPACK tables.
     pub(super) fn field(&mut self, name: &[u8], value: &[u8], known_bytes: usize) {
         if self.too_large {
             return;
@@ -87,7 +88,7 @@ impl HeadReader {
         self.regular = true;
         if name == b"host" {
             if let Some(known) = self.host.and_then(|place| self.headers.value(place)) {
-                // It may be said again, but not differently (RFC 9113, 8.3.1).
+                // The host may be repeated, but only with the same value (RFC 9113, 8.3.1).
                 self.malformed |= known != value;
                 return;
             }
@@ -113,7 +114,8 @@ impl HeadReader {
     /// A pseudo-field: once, before all others, and one of four (RFC 9113, 8.3.1).
     fn pseudo(&mut self, name: &[u8], value: &[u8]) {
         self.malformed |= self.regular;
-        // A proxy writes them into a line of HTTP/1.1, where a blank or a line end has a meaning.
+        // The proxy copies these values into HTTP/1.1, where a space or line break would allow request
+        // smuggling.
         self.malformed |=
             value.iter().fold(false, |found, byte| found | matches!(byte, 0..=b' ' | 0x7f));
         match name {
@@ -170,7 +172,7 @@ impl HeadReader {
     }
 }
 
-/// The messages are compressed in a way that is not spoken here; as grpc-go words it.
+/// The error for an unsupported `grpc-encoding`, in grpc-go's wording.
 fn compressed(encoding: &[u8]) -> Status {
     let name = String::from_utf8_lossy(encoding);
     let text = format!("grpc: Decompressor is not installed for grpc-encoding {name:?}");
@@ -244,7 +246,7 @@ mod tests {
         assert!(matches!(head(&[("a", "b"), GET[0], GET[1], GET[2]]), Head::Malformed));
     }
 
-    /// What would be another request behind a proxy is none here.
+    /// Guards against request smuggling through the proxy.
     #[test]
     fn pseudo_fields_fit_a_line() {
         let rows = [
@@ -277,9 +279,8 @@ mod tests {
         assert!(matches!(head(&fields), Head::Refused(response) if response.status == 431));
     }
 
-    /// A request of 260 bytes that named one field of the table 250 times was a megabyte of fields:
-    /// four connections with 0.7 MB/s of them kept a core busy. What is named is bounded now, and
-    /// what was sent in full is not.
+    /// An HPACK bomb: 260 bytes that reference one table entry 250 times expand to a megabyte. The limit
+    /// applies to referenced bytes, not to literals.
     #[test]
     fn few_bytes_do_not_stand_for_many_fields() {
         let list = |fields: usize, known: bool| {
@@ -303,7 +304,7 @@ mod tests {
     fn calls_are_known_by_their_content_type() {
         let mut fields = GET.to_vec();
         fields.push(("content-type", "application/grpc+proto"));
-        // The answer to a HEAD was over before its call had said a word, and the call stayed for good.
+        // A HEAD response would end the stream before the call responds, and leak the call.
         for method in ["GET", "HEAD"] {
             fields[0].1 = method;
             assert!(matches!(head(&fields), Head::Refused(refusal) if refusal.status == 405));

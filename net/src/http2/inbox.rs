@@ -4,18 +4,18 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-/// What waits for a call, in order.
+/// A call's undelivered messages, in order.
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
-    /// The call takes none now.
+    /// Delivery is paused.
     pub(super) is_held: bool,
     messages: VecDeque<Bytes>,
-    /// The client has ended its side behind them.
+    /// The client has half-closed the stream after these messages.
     ended: bool,
     message_bytes: usize,
 }
 
-/// The next thing that a call is told.
+/// The next item to deliver to a call.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Waiting {
     Message(Bytes),
@@ -44,7 +44,7 @@ impl Inbox {
         self.messages.is_empty() && !self.ended
     }
 
-    /// What it holds.
+    /// The memory that the inbox holds.
     pub(super) fn bytes(&self) -> usize {
         self.message_bytes + self.messages.capacity() * size_of::<Bytes>()
     }

@@ -9,18 +9,18 @@ use crate::http::{Event, Request, StreamId};
 /// What a stream has received, and what may still come.
 #[derive(Debug)]
 pub(super) enum Incoming {
-    /// A plain request, which is told when its body is complete.
+    /// A plain request, which is delivered when its body is complete.
     Body {
         /// Its head.
         head: Box<Request>,
-        /// What has come.
+        /// The body received so far.
         body: BytesMut,
-        /// The most that may come.
+        /// The size limit of the body.
         bytes_max: usize,
     },
-    /// A gRPC call, which is told at its first message, or before it.
+    /// A gRPC call, which is delivered with its first message or, if bidirectional, before it.
     Call {
-        /// Its head, until it is told.
+        /// Its head, until it is delivered.
         head: Option<Box<Request>>,
         /// The message that is not complete yet.
         reader: MessageReader,
@@ -31,7 +31,7 @@ pub(super) enum Incoming {
     Ended,
 }
 
-/// What a stream's bytes amount to.
+/// What a stream delivers to the API.
 #[derive(Debug)]
 pub(super) enum Told {
     /// The request, or the call with its first message.
@@ -43,7 +43,7 @@ pub(super) enum Told {
 }
 
 impl Incoming {
-    /// What follows this head.
+    /// The initial state for a request with this head.
     pub(super) fn new(head: Request, bytes_max: usize) -> Self {
         let head = Box::new(head);
         if head.rpc {
@@ -56,13 +56,13 @@ impl Incoming {
         Self::Body { head, body: BytesMut::new(), bytes_max }
     }
 
-    /// The head of a call that is told before its first message.
+    /// Takes the head of a bidirectional call, which is delivered before its first message.
     pub(super) fn take_conversation(&mut self) -> Option<Box<Request>> {
         let Self::Call { head, .. } = self else { return None };
         head.take_if(|head| head.is_conversation())
     }
 
-    /// Bytes that are kept: a head is, until it is told.
+    /// The buffered bytes, including the head until it is delivered.
     pub(super) fn bytes(&self) -> usize {
         match self {
             Self::Body { head, body, .. } => head.bytes() + body.len(),
@@ -73,8 +73,8 @@ impl Incoming {
         }
     }
 
-    /// What is missing of what is under way and will be held; the most that it can be where the
-    /// client does not say.
+    /// The bytes of the current body or message that remain to be buffered. Without a `content-length`, a
+    /// body is assumed to have the maximum size.
     pub(super) fn missing_bytes(&self) -> usize {
         match self {
             Self::Body { head, body, bytes_max } if !head.oversized => {
@@ -96,12 +96,12 @@ impl Incoming {
         }
     }
 
-    /// Whether more has to come before anybody hears of it.
+    /// Whether more input is needed before the request can be delivered.
     pub(super) fn is_unfinished(&self) -> bool {
         matches!(self, Self::Body { .. } | Self::Call { head: Some(_), .. })
     }
 
-    /// More bytes came.
+    /// Processes the payload of a DATA frame.
     pub(super) fn data(
         &mut self,
         bytes: &[u8],
@@ -149,7 +149,7 @@ impl Incoming {
     }
 }
 
-/// The event that tells it.
+/// Converts a delivery of stream `id` to an event.
 pub(super) fn event(id: u32, told: Told) -> Event {
     let id = StreamId(id);
     match told {
@@ -159,8 +159,8 @@ pub(super) fn event(id: u32, told: Told) -> Event {
     }
 }
 
-/// What an event holds that waits to be handed out, itself included; with a request its stream,
-/// whose client has nothing more to say.
+/// The memory of a queued event. A request includes the stream's overhead, which a half-closed stream no
+/// longer counts itself.
 pub(super) fn event_bytes(event: &Event) -> usize {
     match event {
         Event::Request(_, request) => STREAM_BYTES + request.bytes(),

@@ -12,7 +12,7 @@ use crate::http::Pings;
 const IDLE_PING_INTERVAL_MIN: Duration = Duration::from_secs(2 * 3600);
 /// Strikes that are forgiven.
 const STRIKES_MAX: u32 = 2;
-/// Who pinged when.
+/// The keepalive state of one connection.
 #[derive(Debug)]
 pub(super) struct Keepalive {
     pings: Pings,
@@ -25,7 +25,7 @@ pub(super) struct Keepalive {
     strikes: u32,
 }
 
-/// What the passing of a deadline asks for.
+/// The action for an expired deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Due {
     /// Nothing yet.
@@ -67,7 +67,7 @@ impl Keepalive {
         self.strikes > STRIKES_MAX
     }
 
-    /// When [`Self::expire`] is wanted.
+    /// When to call [`Self::expire`].
     pub(super) fn deadline(&self) -> Instant {
         match self.pinged {
             Some(pinged) => pinged + self.pings.answer_time_max,
@@ -75,7 +75,7 @@ impl Keepalive {
         }
     }
 
-    /// Time has passed.
+    /// Checks the deadline.
     pub(super) fn expire(&mut self, now: Instant) -> Due {
         if now < self.deadline() {
             return Due::Nothing;

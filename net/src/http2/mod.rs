@@ -1,19 +1,19 @@
 //! HTTP/2, the server's side, over plaintext bytes (RFC 9113), as far as gRPC and plain requests
 //! need it.
 //!
-//! [`Connection`] takes bytes and gives events, takes answers and gives bytes. It costs under a
-//! microsecond a call: frames are read where they lie, header fields go into one block, answers
-//! are encoded straight into the output, and nothing is ever polled: a stream is looked at when
-//! something came in for it, or when it has data and its turn has come.
+//! [`Connection`] turns input bytes into events, and responses into output bytes. It costs under a
+//! microsecond per call: frames are parsed in place, header fields share one buffer, and responses are
+//! encoded directly into the output. Nothing is polled: a stream is visited only when input arrives for it,
+//! or when it is next in the send queue.
 //!
-//! Why not the crate h2, which is well kept? Polled by hand it took 4 us of CPU a call, half of
-//! what a put may cost in all, and it hides PINGs, which etcd's keepalive rule has to count. It is
-//! the twin of this module in the tests, where its client speaks to this server.
+//! The `h2` crate is not used because, polled by hand, it took 4 us of CPU per call, half of the budget for a
+//! put. It also hides PINGs, which etcd's keepalive policy has to count. The tests run its client against
+//! this server.
 //!
-//! What a peer can make it hold is bounded: header blocks, bodies that are not complete, the
-//! number of streams, and the frames a second that carry nothing. What the peer does not read stays
-//! in its answer until its windows and the output have room. Priorities are ignored (RFC 9113,
-//! 5.3.2); there is no server push, and the encoder keeps no table.
+//! A client's resource use is limited: header blocks, incomplete bodies, the number of streams, and empty
+//! frames per second. Response data stays in its stream until the flow-control windows and the output have
+//! room. Priorities are ignored (RFC 9113, 5.3.2), there is no server push, and the HPACK encoder uses no
+//! dynamic table.
 
 mod class;
 mod connection;
@@ -32,8 +32,8 @@ mod tests;
 
 pub use connection::Connection;
 
-/// What a stream takes beside the bytes that it holds. It counts while there is something to do on
-/// it: a client's side that is open, a request that is not answered, an answer that is not taken.
+/// The memory overhead of a stream. It is charged while the client's side is open, the request awaits its
+/// response, or response data is unsent.
 pub(super) const STREAM_BYTES: usize = 1 << 10;
 
 /// What an HTTP/2 client sends first (RFC 9113, 3.4).

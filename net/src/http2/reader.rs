@@ -7,18 +7,19 @@ use super::frame::{self, END_HEADERS, END_STREAM, ErrorCode, Kind, PAYLOAD_BYTES
 use super::head::HeadReader;
 use super::hpack;
 
-/// Frames that carry nothing (RFC 9113, 10.5) in one second, before the peer is told to be calm.
+/// The limit on frames without request data per second (RFC 9113, 10.5). Exceeding it causes
+/// `ENHANCE_YOUR_CALM`.
 const EMPTY_FRAMES_MAX: usize = 100_000;
 
-/// So many bytes of fields are as much work as an empty frame.
+/// This many header bytes are charged as one empty frame.
 const FIELDS_BYTES_PER_FRAME: usize = 4_096;
-/// A frame is as much work as so many bytes of fields, beside those that it holds.
+/// The fixed cost of a frame, in the unit of `Reader::work`.
 const FRAME_WORK: usize = 256;
 
-/// A header block that is kept, and its fields, have so many bytes at most.
+/// The size limit of a cached header block, both encoded and decoded.
 const RECENT_BYTES_MAX: usize = 1 << 10;
 
-/// What ends a connection: the code, and a text for whoever looks into it.
+/// A connection error: the code and the debug text for GOAWAY.
 #[derive(Debug)]
 pub(super) struct Fault(pub(super) ErrorCode, pub(super) &'static str);
 
@@ -29,7 +30,7 @@ pub(super) enum Frame<'a> {
     Headers { stream: u32, fields: HeadReader, end: bool },
     /// Part of a body; `frame_bytes` counts against windows and includes padding.
     Data { stream: u32, bytes: &'a [u8], frame_bytes: u32, end: bool },
-    /// The peer is no longer interested.
+    /// The peer has canceled the stream.
     Reset { stream: u32 },
     /// To be acknowledged.
     Settings(Settings),
@@ -37,7 +38,7 @@ pub(super) enum Frame<'a> {
     Ping([u8; 8]),
     /// More room on a stream, or on the connection (stream 0).
     WindowUpdate { stream: u32, bytes: i64 },
-    /// Nothing that matters here, or not all of it yet.
+    /// An ignored frame, or part of an incomplete header block.
     Other,
 }
 
@@ -45,7 +46,7 @@ pub(super) enum Frame<'a> {
 /// accept, and nothing is pushed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Settings {
-    /// How large a table of fields the peer keeps is another size now.
+    /// The peer has set the size of its HPACK table.
     pub(super) table_changes: bool,
     /// The window with which streams begin.
     pub(super) window_initial: Option<i64>,
@@ -64,7 +65,7 @@ struct Block {
 #[derive(Debug, Default)]
 struct Recent {
     block: Vec<u8>,
-    /// What it means, once it has come twice in a row.
+    /// The decoded fields, cached once the block has arrived twice in a row.
     fields: Option<HeadReader>,
 }
 
@@ -76,14 +77,14 @@ pub(super) struct Reader {
     decoder: hpack::Decoder,
     block: Option<Block>,
     recent: Recent,
-    /// Frames that carried nothing, since when.
+    /// The start of the current one-second period, and the empty frames counted in it.
     empty_frames: (Instant, usize),
-    /// What the frames have cost that were read since this was set to zero, in bytes of fields.
+    /// The parsing cost since the last reset, measured in header bytes.
     pub(super) work: usize,
 }
 
 impl Reader {
-    /// Before the first byte; a block of fields may have so many bytes.
+    /// Creates a reader that limits header blocks to `fields_bytes_max`.
     pub(super) fn new(fields_bytes_max: usize, now: Instant) -> Self {
         Self {
             fields_bytes_max,
@@ -167,7 +168,7 @@ impl Reader {
         };
         self.work += FRAME_WORK;
         match &frame {
-            // A few bytes may stand for as many fields as are allowed.
+            // Charge the decoded size, because a few bytes can expand to many fields.
             Frame::Headers { fields, .. } => {
                 let bytes = fields.bytes() + self.decoder.take_remembered_bytes();
                 self.work += bytes;
@@ -179,7 +180,7 @@ impl Reader {
         Ok(frame)
     }
 
-    /// Counts a frame that makes work and carries nothing: the work of so many.
+    /// Charges `frames` against the rate limit on empty frames.
     pub(super) fn count_empty(&mut self, now: Instant, frames: usize) -> Result<(), Fault> {
         let (since, count) = &mut self.empty_frames;
         if now.since(*since) >= Duration::from_secs(1) {
@@ -223,7 +224,7 @@ impl Reader {
         Ok(Frame::Other)
     }
 
-    /// Every block is decoded, wanted or not: the table must stay in step.
+    /// Decodes a header block. Even that of a refused stream is needed to keep the HPACK table in sync.
     fn block<'a>(&mut self, stream: u32, end: bool, block: &[u8]) -> Result<Frame<'a>, Fault> {
         let is_repeated = self.recent.block == block;
         if is_repeated && let Some(fields) = &self.recent.fields {
@@ -306,7 +307,7 @@ mod tests {
     #[test]
     fn a_block_that_comes_again_is_read_by_the_table_as_it_is_then() {
         let mut reader = Reader::new(1 << 20, Instant(0));
-        // Three times a GET of `/`, and these bytes; what the field `a` is each time.
+        // Decodes `GET /` plus these bytes three times, and returns the field `a` of each.
         let mut thrice = |more: &[u8]| {
             [(); 3].map(|()| {
                 let frame = reader.block(1, true, &[b"\x82\x86\x84", more].concat());

@@ -11,7 +11,7 @@ use super::hpack;
 use crate::grpc;
 use crate::http::{Headers, LazyBody, give_back};
 
-/// Output above which answers wait in their streams.
+/// Above this output size, response data stays in its stream.
 pub(super) const OUTPUT_BYTES_TARGET: usize = 256 << 10;
 /// How much of a lazy body is encoded at a time.
 pub(super) const LAZY_BYTES: usize = 64 << 10;
@@ -20,15 +20,15 @@ pub(super) const LAZY_BYTES: usize = 64 << 10;
 #[derive(Debug)]
 pub(super) struct Sender {
     pub(super) output: BytesMut,
-    /// What the peer takes on all streams together (RFC 9113, 5.2).
+    /// The connection's send window (RFC 9113, 5.2).
     pub(super) window: i64,
     /// The window with which the peer's streams begin.
     pub(super) window_initial: i64,
-    /// What all data frames until now have carried.
+    /// The total payload of the DATA frames sent so far.
     pub(super) data_bytes: u64,
-    /// The next block must say that no table is used (RFC 7541, 4.2).
+    /// The next header block must set the dynamic table's size to zero (RFC 7541, 4.2).
     table_given_up: bool,
-    /// For the fields of one frame; kept for its memory.
+    /// A reused buffer for encoding one header block.
     block: BytesMut,
 }
 
@@ -46,8 +46,8 @@ impl Default for Sender {
 }
 
 impl Sender {
-    /// The peer has changed how large a table it keeps. None is used; if it was made smaller, the
-    /// peer waits to be told so.
+    /// Handles a new HPACK table size from the peer. The encoder uses no table, but a peer that has reduced
+    /// the size expects a size update.
     pub(super) fn give_up_table(&mut self) {
         self.table_given_up = true;
     }
@@ -59,7 +59,7 @@ impl Sender {
             && self.output.len() < OUTPUT_BYTES_TARGET
     }
 
-    /// Appends a body and what ends it; there is room.
+    /// Appends a complete body and its trailers. The caller has checked `has_room`.
     pub(super) fn whole(&mut self, stream: u32, body: &[u8], trailers: &[(&'static str, Bytes)]) {
         if !body.is_empty() {
             self.data(stream, body, trailers.is_empty());
@@ -159,20 +159,20 @@ enum Source {
     Ended,
     /// It is encoded when there is room.
     Lazy(Box<dyn LazyBody>),
-    /// It will be given piece by piece.
+    /// The producer pushes pieces at any time.
     Stream,
-    /// The same, when there is room for a piece.
+    /// The producer is asked for a piece when there is room for one.
     Pulled,
-    /// It was asked for a piece, and has nothing to say now.
+    /// A pulled body whose producer has no data at the moment.
     Asleep,
 }
 
 /// What became of an attempt to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
-    /// All that there is was sent; more will be given.
+    /// Everything queued was sent, and the producer will push more or wake the stream.
     Idle,
-    /// The same, and it will be given once it is asked for.
+    /// Everything queued was sent, and the next piece must be pulled.
     Wanting,
     /// There is more, and it may be sent.
     More,
@@ -193,19 +193,19 @@ fn message_bytes(messages: &[u8]) -> Option<usize> {
 pub(super) struct Outgoing {
     /// The class of its request.
     pub(super) class: Class,
-    /// Pieces that were given.
+    /// Pieces received from the producer.
     queue: VecDeque<Bytes>,
     /// What a lazy body has encoded.
     encoded: BytesMut,
-    /// All of both.
+    /// The total size of `queue` and `encoded`.
     bytes: usize,
-    /// So much of the last message is still to be given.
+    /// The bytes of the last gRPC message that the producer has yet to supply.
     missing: usize,
     source: Source,
     trailers: Vec<(&'static str, Bytes)>,
-    /// It began as records that are encoded while they are sent.
+    /// The body started as a lazy one, whose records are encoded while they are sent.
     is_large: bool,
-    /// It is asked for piece by piece.
+    /// The body is pulled piece by piece.
     is_pulled: bool,
     /// A frame has ended the stream.
     ended: bool,
@@ -257,8 +257,8 @@ impl Outgoing {
         }
     }
 
-    /// More messages of a call. Each gets a frame of its own: some clients take one for the other, as etcd
-    /// sends them.
+    /// Queues gRPC messages. Each gets its own frame, as in etcd, because some clients assume one message per
+    /// frame.
     pub(super) fn push_messages(&mut self, mut messages: Bytes) {
         while !messages.is_empty() {
             let length = match self.missing {
@@ -277,14 +277,14 @@ impl Outgoing {
         self.trailers = trailers;
     }
 
-    /// Nothing is asked for until [`Self::wake`].
+    /// Stops pulling until [`Self::wake`].
     pub(super) fn sleep(&mut self) {
         if matches!(self.source, Source::Pulled) {
             self.source = Source::Asleep;
         }
     }
 
-    /// It has something to say; whether nothing was asked of it until now.
+    /// Starts or resumes pulling. Returns whether the state has changed.
     pub(super) fn wake(&mut self) -> bool {
         let was_asleep = matches!(self.source, Source::Asleep | Source::Stream);
         if was_asleep {
@@ -293,7 +293,7 @@ impl Outgoing {
         was_asleep
     }
 
-    /// Whether it holds more than it tells, in records that are not encoded yet.
+    /// Whether the body started as a lazy one, which retains records that `bytes` does not count.
     pub(super) fn is_large(&self) -> bool {
         self.is_large
     }
@@ -303,7 +303,7 @@ impl Outgoing {
         if let Source::Lazy(body) = &self.source { body.remaining() } else { None }
     }
 
-    /// Whether it is given pieces whether or not there is room for them.
+    /// Whether the producer pushes pieces without backpressure.
     pub(super) fn is_pushed(&self) -> bool {
         matches!(self.source, Source::Stream)
     }
@@ -313,8 +313,8 @@ impl Outgoing {
         self.bytes > 0 || matches!(self.source, Source::Lazy(_) | Source::Pulled)
     }
 
-    /// What it holds while something waits: that, what a lazy body holds to make others of, and its
-    /// stream.
+    /// The memory charged while there is more to send: buffered data, a lazy body's state and the stream's
+    /// overhead.
     pub(super) fn bytes(&self) -> usize {
         match &self.source {
             Source::Lazy(body) => STREAM_BYTES + self.bytes + body.held_bytes(),
@@ -323,7 +323,7 @@ impl Outgoing {
         }
     }
 
-    /// The pieces that wait, if it is asked for them.
+    /// The buffered bytes of a pulled body, or zero for any other.
     pub(super) fn pieces_bytes(&self) -> usize {
         if self.is_pulled { self.bytes } else { 0 }
     }
@@ -354,7 +354,7 @@ impl Outgoing {
         let sent = self.send(stream, room, sender);
         *window -= sent as i64;
         if *window <= 0 || sender.window <= 0 {
-            // The rest may wait for ever, and it may be little.
+            // A small remainder may stay blocked indefinitely, and must not retain a large buffer.
             give_back(&mut self.encoded);
         }
         self.bytes -= sent;
@@ -364,8 +364,8 @@ impl Outgoing {
         self.finish(stream, sender)
     }
 
-    /// Makes a lazy body go on once what it has encoded is gone: as far as there is room, so that nobody who
-    /// takes nothing makes others wait.
+    /// Encodes more of a lazy body once its buffer is empty. It aims for only `room` bytes, so that a client
+    /// that does not read cannot delay others.
     fn encode(&mut self, room: usize) {
         let Source::Lazy(body) = &mut self.source else { return };
         if self.bytes > 0 {
@@ -401,7 +401,7 @@ impl Outgoing {
         piece
     }
 
-    /// Nothing waits: sends what ends the stream, if it is over.
+    /// Called when the buffer is empty. Ends the stream if the body is complete.
     fn finish(&self, stream: u32, sender: &mut Sender) -> Progress {
         match self.source {
             Source::Stream | Source::Asleep => return Progress::Idle,
@@ -419,8 +419,8 @@ impl Outgoing {
 mod tests {
     use super::*;
 
-    /// A client took the first message of a frame for all of it, and heard the last event of a watch only
-    /// when the next one came.
+    /// A client that reads one message per frame would otherwise see a watch event only when the next one
+    /// arrives.
     #[test]
     fn each_message_of_a_call_has_a_frame_of_its_own() {
         let message = |length: u8| [&[0, 0, 0, 0, length][..], &vec![7; length.into()]].concat();

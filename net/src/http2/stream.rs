@@ -13,29 +13,29 @@ pub(super) struct Stream {
     pub(super) incoming: Incoming,
     /// None until the answer has begun.
     pub(super) outgoing: Option<Box<Outgoing>>,
-    /// What the peer takes on this stream.
+    /// The stream's send window.
     pub(super) window: i64,
-    /// What the peer may send on this stream.
+    /// The stream's receive window.
     pub(super) window_in: BodyWindow,
-    /// It stands in the queue of those that wait for room.
+    /// The stream is queued for memory to receive more of its body.
     pub(super) hungry: bool,
-    /// It stands in the queue of those that can send.
+    /// The stream is in a send queue.
     pub(super) ready: bool,
-    /// It stands in the queue of those whose answers are asked for when there is room.
+    /// The stream is queued to pull the next piece of its response.
     pub(super) pulled: bool,
     /// Its response is large, and waits until an earlier one is sent.
     pub(super) parked: bool,
     /// How many checks in a row have found its large response without a window.
     pub(super) idle_checks: u8,
-    /// Messages that its call cannot take, or could not a moment ago.
+    /// Messages that arrived while delivery was paused, and are still undelivered.
     pub(super) inbox: Option<Box<Inbox>>,
-    /// The request was handed out: what happens to the stream must be told.
+    /// The request was delivered, so the API must be notified of a cancellation.
     pub(super) told: bool,
     /// The request may not begin yet.
     pub(super) late: bool,
     /// Known once the request is handed out.
     pub(super) class: Class,
-    /// What it was handed out with, until its answer begins; zero before and behind that.
+    /// The request's size, from its delivery until the response starts. Otherwise zero.
     pub(super) due_bytes: usize,
     /// Only the head is answered (HEAD).
     pub(super) head_only: bool,
@@ -74,7 +74,7 @@ impl Stream {
 }
 
 impl Stream {
-    /// What its client side holds, or may send at any time because it was promised room.
+    /// The memory charged for the receiving side: buffered input, and window granted beyond the initial one.
     pub(super) fn held_bytes(&self) -> usize {
         let waiting = self.inbox.as_ref().map_or(0, |inbox| inbox.bytes());
         match self.incoming {
@@ -84,8 +84,8 @@ impl Stream {
     }
 }
 
-/// What the peer may still send on one stream (RFC 9113, 5.2): little at first, and all that it
-/// needs as soon as that is known.
+/// A stream's receive window (RFC 9113, 5.2). It starts small, and grows once the size of the body or message
+/// is known.
 #[derive(Debug)]
 pub(super) struct BodyWindow {
     bytes: u32,
@@ -98,44 +98,44 @@ impl Default for BodyWindow {
 }
 
 impl BodyWindow {
-    /// With which every stream begins.
+    /// The initial window of every stream.
     pub(super) const INITIAL: u32 = 65_535;
-    /// As far as it is opened at once.
+    /// The largest window that is granted.
     const LARGEST: u32 = 4 << 20;
 
-    /// So many bytes came.
+    /// Consumes window for received bytes.
     pub(super) fn take(&mut self, bytes: u32) -> Result<(), Exceeded> {
         self.bytes = self.bytes.checked_sub(bytes).ok_or(Exceeded)?;
         Ok(())
     }
 
-    /// By how much it should be opened while so much is missing that will be held.
+    /// The increment to grant if `missing_bytes` remain to be buffered.
     pub(super) fn wanted(&self, missing_bytes: usize) -> u32 {
         let missing = u32::try_from(missing_bytes).unwrap_or(u32::MAX).min(Self::LARGEST);
         let (enough, target) = match missing {
-            // Nothing is under way: the next message may begin, or what comes is dropped.
+            // The stream is between messages, or its input is being discarded.
             0 => (Self::INITIAL / 2, Self::INITIAL),
             missing => (missing.min(Self::LARGEST / 2), missing),
         };
         if self.bytes >= enough { 0 } else { target - self.bytes }
     }
 
-    /// It is opened by so much.
+    /// Records a granted increment.
     pub(super) fn open(&mut self, bytes: u32) {
         self.bytes += bytes;
     }
 
-    /// What may come beyond that with which every stream begins.
+    /// The unused window beyond the initial size.
     fn promised_bytes(&self) -> usize {
         self.bytes.saturating_sub(Self::INITIAL) as usize
     }
 }
 
-/// What the peer may send on all streams: opened again when half of it is used.
+/// The connection's receive window, replenished when half of it is used.
 #[derive(Debug)]
 pub(super) struct ReceiveWindow {
     bytes_max: u32,
-    /// Received, and not given back yet.
+    /// Bytes received since the last window update.
     received: u32,
 }
 
@@ -148,7 +148,7 @@ impl ReceiveWindow {
         Self { bytes_max, received: 0 }
     }
 
-    /// So many bytes came; says by how many the window is to be opened again, if it is.
+    /// Counts received bytes. Returns the increment if a window update is due.
     pub(super) fn take(&mut self, bytes: u32) -> Result<Option<u32>, Exceeded> {
         self.received += bytes;
         if self.received > self.bytes_max {

@@ -383,7 +383,7 @@ fn frames(mut output: &[u8]) -> Vec<(u8, u8, u32, Vec<u8>)> {
     frames
 }
 
-/// Whoever opens no window is asked nothing, and others get their turn.
+/// A stream without a window is not pulled, and does not block the others.
 #[test]
 fn a_pulled_body_is_asked_for_when_its_window_has_room() {
     let mut server = connection();
@@ -437,7 +437,7 @@ fn rapid_pings_are_told_to_calm_down() {
     assert!(server.is_done());
 }
 
-/// grpc-go measures its connection so. A large answer is sent as windows open, long after its head.
+/// grpc-go pings to estimate bandwidth. A large response is sent as windows open, long after its headers.
 #[test]
 fn whoever_pings_while_an_answer_comes_may_do_so() {
     let mut server = connection();
@@ -464,7 +464,7 @@ fn a_reset_is_told_once_and_only_if_the_request_was() {
     server.receive(NOW, PREFACE);
     server.receive(NOW, &[get(1), reset(1), get(3)].concat());
     let Some(Event::Request(StreamId(3), _)) = server.next_event(NOW) else {
-        // The first was reset before anyone heard of it: nothing is to be said about it.
+        // The first request was reset before its delivery, so it causes no event.
         panic!("the second request is told");
     };
     server.receive(NOW, &reset(3));
@@ -502,7 +502,7 @@ fn faults_end_the_connection_with_their_code() {
     assert!(server.is_done());
 }
 
-/// Each stream was promised four megabytes, and each connection 64, whoever else was there.
+/// Receive windows must respect the memory budget, or each connection could buffer 64 MiB.
 #[test]
 fn a_long_body_is_asked_for_only_while_there_is_room() {
     let windows = |server: &mut Connection| {
@@ -523,7 +523,7 @@ fn a_long_body_is_asked_for_only_while_there_is_room() {
         server.receive(NOW, &[&[0, 0x40, 0, 0, 0, 0, 0, 0, stream], &message[..1 << 14]].concat());
     }
     assert_eq!((windows(&mut server), server.wants_room()), (vec![], true));
-    // The first gets all that it needs. That is promised, and so it counts.
+    // The first stream gets all the window it needs, which counts as held memory.
     server.allow(NOW, 1_100_000);
     let missing = 1_000_005 - 65_535;
     assert_eq!((windows(&mut server), server.wants_room()), (vec![(1, missing)], true));
@@ -533,8 +533,8 @@ fn a_long_body_is_asked_for_only_while_there_is_room() {
     assert_eq!((windows(&mut server), server.wants_room()), (vec![(3, missing)], false));
 }
 
-/// Who sends no more can open no window either: what waits for one is given up, so that the
-/// connection does not stay for ever.
+/// A half-closed client cannot send window updates. Blocked responses are dropped, so that the connection
+/// closes.
 #[test]
 fn a_half_closed_client_is_answered_as_far_as_its_windows_allow() {
     let mut server = connection();

@@ -8,7 +8,7 @@ use quorra_core::codec::{DecodeError, Write};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// What decoding may allocate, whatever counts the bytes claim.
+/// The allocation limit for decoding, whatever lengths the input declares.
 const DECODED_BYTES_MAX: usize = 4 << 20;
 
 /// Appends a value.

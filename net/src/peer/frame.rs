@@ -13,12 +13,12 @@ use quorra_core::codec::{DecodeError, Write};
 use quorra_core::limits;
 use quorra_core::peer_key::KEY_BYTES;
 
-/// What our connections begin with; no HTTP request begins so.
+/// The first bytes of a peer connection. No HTTP request starts with them.
 pub const MAGIC: [u8; 8] = *b"\0quorra\n";
 /// Magic and version.
 pub(super) const PREFACE_BYTES: usize = MAGIC.len() + 4;
 
-/// Whether these first bytes may become [`MAGIC`].
+/// Whether the bytes received so far match [`MAGIC`].
 #[must_use]
 pub fn is_magic_so_far(bytes: &[u8]) -> bool {
     bytes.iter().zip(&MAGIC).all(|(byte, expected)| byte == expected)
@@ -43,13 +43,13 @@ const FORWARD_BYTES_MAX: usize = limits::ENTRY_BYTES_MAX;
 pub enum Kind {
     /// Opens a connection.
     Hello,
-    /// Accepts it.
+    /// Accepts a handshake.
     Welcome,
-    /// Does not.
+    /// Rejects a handshake.
     Refused,
-    /// Nothing: the sender lives.
+    /// An empty keepalive frame.
     Ping,
-    /// A small message, in serde's terms.
+    /// A small message, encoded with bincode.
     Control,
     /// Entries.
     Append,
@@ -57,11 +57,11 @@ pub enum Kind {
     Chunk,
     /// A client's command.
     Forward,
-    /// Shows that a hello is a member's.
+    /// Authenticates the sender of a hello.
     Proof,
-    /// Tells a member that joins its own key.
+    /// Gives a joining member its per-member key.
     Introduction,
-    /// What a member tells people of itself.
+    /// A member's statistics, for diagnostics.
     Vitals,
     /// Any kind that a later version has added. Members skip it once the handshake is over.
     Unknown,
@@ -95,7 +95,7 @@ impl Kind {
     }
 }
 
-/// A frame whose checksum holds.
+/// A frame whose checksum has been verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
     /// What it carries.
@@ -121,8 +121,8 @@ pub(super) fn put(out: &mut BytesMut, kind: Kind, write: impl FnOnce(&mut BytesM
     *header = word.to_le_bytes();
 }
 
-/// Appends a ping. A connection that has time for one gives back the room that its longest backlog
-/// took, which may be tens of megabytes.
+/// Appends a ping. The connection is idle, so this also frees the buffer's spare capacity, which may be tens
+/// of megabytes after a backlog.
 pub(super) fn put_ping(out: &mut BytesMut) {
     *out = BytesMut::from(out.as_ref());
     put(out, Kind::Ping, |_| ());
@@ -159,8 +159,8 @@ pub fn next(
     Ok(Some(Frame { kind, content: frame.slice(FRAME_HEADER_BYTES.saturating_add(1)..) }))
 }
 
-/// Makes the checksums of frames right again after damage, those behind a preface as well, so
-/// that hostile content gets past them; for the fuzzer.
+/// Recomputes the checksums of mutated frames, after an optional preface, so that the fuzzer's input reaches
+/// the decoders.
 #[must_use]
 pub fn reseal(bytes: &[u8]) -> Vec<u8> {
     let preface = if bytes.starts_with(&MAGIC) { PREFACE_BYTES.min(bytes.len()) } else { 0 };
@@ -188,8 +188,7 @@ mod tests {
         out
     }
 
-    /// A leader that had once caught up a slow follower kept the room for it as long as they were
-    /// connected.
+    /// Otherwise a leader that has caught up a slow follower keeps the large buffer until they disconnect.
     #[test]
     fn an_idle_connection_gives_back_the_room_of_its_backlog() {
         let mut out = BytesMut::with_capacity(1 << 20);

@@ -1,4 +1,4 @@
-//! Who is there: the first words on a connection between members, and why they may be refused.
+//! The handshake messages of the peer protocol, and the reasons to reject a connection.
 
 use std::fmt;
 
@@ -20,7 +20,7 @@ use super::frame::{self, Frame, Kind, MAGIC, PREFACE_BYTES, is_magic_so_far};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "u32", try_from = "u32")]
 pub enum Lane {
-    /// Votes, heartbeats, acknowledgements, small commands: what must not wait.
+    /// Latency-sensitive messages: votes, heartbeats, acknowledgements and small commands.
     Control,
     /// Snapshots.
     Bulk,
@@ -33,14 +33,14 @@ impl Lane {
     pub(super) const ALL: [Self; 3] = [Self::Control, Self::Entries, Self::Bulk];
 }
 
-/// The side that opens introduces itself.
+/// The first handshake message, in which the dialing member identifies itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     /// The sender's cluster.
     pub cluster: ClusterId,
     /// The sender.
     pub from: MemberId,
-    /// Whom it means to reach.
+    /// The intended receiver.
     pub to: MemberId,
     /// Which start of the sender this is.
     pub incarnation: Incarnation,
@@ -48,41 +48,42 @@ pub struct Hello {
     pub lane: Lane,
     /// The term of the highest entry that the receiver ever acknowledged to the sender.
     pub mark_term: Term,
-    /// And its index.
+    /// The index of that entry.
     pub mark_index: Index,
-    /// Where the sender is reached, for a receiver whose log does not tell yet.
+    /// The sender's peer URLs, for a receiver whose member list does not include the sender yet.
     pub urls: Vec<String>,
 }
 
-/// The side that accepts does so.
+/// The response that accepts a handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Welcome {
     /// Which start of the accepting member this is.
     pub incarnation: Incarnation,
     /// The term of the highest entry that the opener ever acknowledged to it.
     pub mark_term: Term,
-    /// And its index.
+    /// The index of that entry.
     pub mark_index: Index,
 }
 
-/// Or it does not.
+/// Why the receiver of a hello rejects the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Rejection {
-    /// It needs a hello of this protocol version: see `links::versions`.
+    /// The receiver requires this protocol version: see `links::versions`.
     Version(u32),
-    /// It belongs to this cluster.
+    /// Cluster ID mismatch. Holds the receiver's cluster ID.
     Cluster(ClusterId),
-    /// It is this member.
+    /// Member ID mismatch. Holds the receiver's member ID.
     Member(MemberId),
-    /// It knows no such member (yet).
+    /// The opener is not in the receiver's member list, which may be outdated.
     Unknown,
     /// The opener was removed from the cluster.
     Removed,
-    /// Another start of the opener has responded at its address.
+    /// Another incarnation of the opener has responded at the opener's peer URL.
     Incarnation(Incarnation),
-    /// The opener has not shown that it belongs to the cluster.
+    /// The opener has failed to authenticate.
     Stranger,
-    /// The two have different histories, and it holds this. Sent only to an opener that has told its own.
+    /// The two have different histories. Holds the receiver's standing, and is sent only to an opener that
+    /// has sent its own.
     History(Standing),
 }
 
@@ -122,8 +123,8 @@ impl Hello {
         Position { term: self.mark_term, index: self.mark_index }
     }
 
-    /// Appends magic, version and the hello. What it says comes back as its bytes: a proof is
-    /// about them. `trailer` begins with the sender's standing.
+    /// Appends the magic, the version and the hello. Returns the encoded hello, over which proofs are
+    /// computed. `trailer` begins with the sender's standing.
     pub(super) fn put(
         &self,
         version: Level,
@@ -151,10 +152,10 @@ impl Hello {
         fields.take::<Self>().and_then(|_| fields.take()).ok()
     }
 
-    /// Whether a member accepts it. `seen` is the newest start of the opener heard before.
+    /// Checks the hello against the local member list. `seen` is the opener's newest known incarnation.
     ///
     /// # Errors
-    /// Why it does not.
+    /// The reason to reject the connection.
     pub fn check(
         &self,
         me: MemberId,
@@ -198,7 +199,7 @@ impl Coded for Welcome {
     }
 }
 
-/// A [`Welcome`] or a [`Rejection`] as it came: behind it, whoever has a key proves that it is his.
+/// A received [`Welcome`] or [`Rejection`], with the proof that its sender appends if it has a key.
 pub(super) struct Signed<T> {
     pub(super) value: T,
     kind: Kind,
@@ -218,7 +219,7 @@ impl<T: Coded> Signed<T> {
 }
 
 impl<T> Signed<T> {
-    /// Whether the owner of this key gave the answer to that hello; none if it proves nothing.
+    /// Whether the proof is valid for `key` and `hello`. `None` if the response carries no proof.
     pub(super) fn is_proven(&self, key: &PeerKey, hello: &[u8]) -> Option<bool> {
         let kind = [self.kind.code()];
         let parts = answer_parts(&kind, hello, &self.said);
@@ -256,7 +257,7 @@ pub(super) fn read_proof(content: &Bytes) -> Result<Proof, DecodeError> {
     content[..].try_into().map_err(|_| error)
 }
 
-/// The version behind the magic, once both are there.
+/// Consumes the magic and the version, once both have arrived, and returns the version.
 pub(super) fn take_preface(input: &mut BytesMut) -> Result<Option<u32>, DecodeError> {
     if !is_magic_so_far(input) {
         return Err(DecodeError {

@@ -1,13 +1,13 @@
-//! A member's connections to all the others: opened, greeted, watched, and opened again.
+//! A member's peer connections: dialing, handshakes, timeouts and reconnection.
 //!
 //! # Invariants
-//! - For each other member there is at most one outgoing and one incoming connection per lane; a
-//!   newer incoming one replaces an older one.
-//! - A peer is *up* exactly while its control lane is greeted in both directions, and ours for
-//!   entries is: when that one breaks, what was on it is lost, and Raft must hear of it. Every
+//! - For each peer there is at most one outgoing and one incoming connection per lane. A newer incoming one
+//!   replaces an older one.
+//! - A peer is *up* exactly while the control lane is established in both directions and the outgoing entries
+//!   lane is established. If the latter breaks, entries in flight are lost, and Raft must be notified. Every
 //!   [`Order::Up`] is followed by an [`Order::Down`] before the next one.
-//! - Whoever has not shown who it is has a deadline; that such callers are few is the host's part.
-//! - What strangers say changes nothing: see `belonging`.
+//! - An unauthenticated connection has a deadline. The host limits the number of such connections.
+//! - Messages from unauthenticated peers have no effect: see `belonging`.
 
 mod announcements;
 mod attempt;
@@ -52,9 +52,10 @@ use super::{TopMessage, message};
 use crate::machine::{ConnectionId, Level};
 use crate::statistics::{DiskHang, Vitals};
 
-/// How long opening a connection may take, and again the greeting on it.
+/// The timeout for connecting, and separately for the handshake.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
-/// Output beyond which messages are dropped; Raft repairs that. An empty output takes any message.
+/// Messages are dropped once this much output is queued, and Raft retransmits them. A message of any size is
+/// accepted below the limit.
 const OUTPUT_BYTES_MAX: usize = 2 * limits::INFLIGHT_BYTES_MAX;
 
 /// All connections between this member and the others.
@@ -77,40 +78,40 @@ pub struct Links {
     keys: Keys,
     versions: Versions,
     standing: Standing,
-    /// What the peer held that has begun to fill this member's log.
+    /// The standing of the peer from which this member has received its first entries or snapshot.
     log_source: Option<Standing>,
     /// The history in which this member ran before it was restored.
     earlier_history: Option<HistoryId>,
     announcements: Announcements,
-    /// When these links began.
+    /// When the member list was first set.
     began: Option<Instant>,
 }
 
 #[derive(Debug)]
 struct Peer {
     urls: Vec<String>,
-    /// Other URLs that it has named while this member catches up for the first time.
+    /// Further URLs from the peer's hello, used while this member catches up for the first time.
     claimed_urls: Vec<String>,
-    /// The log does not name it (yet).
+    /// The peer is not in the local member list yet.
     newcomer: bool,
     outgoing: BTreeMap<Lane, Outgoing>,
     incoming: BTreeMap<Lane, ConnectionId>,
     acknowledged: Position,
-    /// This member's own key, as the peer has told it.
+    /// This member's per-member key, as received from the peer.
     introduction: Option<PeerKey>,
-    /// The start of it that was heard last.
+    /// The peer's incarnation in its last accepted hello.
     heard: Option<Incarnation>,
-    /// The newest start of it that has responded at its address, with a proof.
+    /// The newest incarnation that has sent an authenticated response from the peer's URL.
     seen: Option<Incarnation>,
-    /// The newest start of it that has called.
+    /// The newest incarnation that has dialed this member and authenticated.
     newest: Option<Incarnation>,
-    /// Later starts than `seen`, up to this one, run at another address: on copies of its directory.
+    /// Incarnations after `seen`, up to this one, run at another address on copies of the data directory.
     copies: Option<Incarnation>,
     /// The protocol version that it last used or asked for.
     version: format::Level,
-    /// It has refused a connection, and asked for that version.
+    /// The peer has refused a connection and demanded a protocol version.
     has_named_version: bool,
-    /// What it holds, while it refuses this member for having another history.
+    /// The peer's standing, while it refuses this member for having another history.
     foreign: Option<Standing>,
     up: bool,
     exit_probe: ExitProbe,
@@ -155,7 +156,7 @@ impl Links {
         self.orders.pop_front()
     }
 
-    /// A connection that has new output since it was last named here.
+    /// The next connection whose output has become non-empty.
     pub fn next_writable(&mut self) -> Option<ConnectionId> {
         self.writable.pop()
     }
@@ -166,7 +167,7 @@ impl Links {
         self.connections.contains_key(&connection)
     }
 
-    /// Whom a connection leads to, once that is known.
+    /// The peer at the other end of a connection, once it is known.
     #[must_use]
     pub fn peer_of(&self, connection: ConnectionId) -> Option<MemberId> {
         match self.connections.get(&connection)?.role {
@@ -185,7 +186,7 @@ impl Links {
         }
     }
 
-    /// The membership has changed: closes what leads to those who left, opens what is missing.
+    /// Applies a new member list: disconnects removed members and dials new ones.
     pub fn set_members(&mut self, now: Instant, membership: &Membership) {
         self.began.get_or_insert(now);
         self.membership = membership.clone();
@@ -217,17 +218,17 @@ impl Links {
         }
     }
 
-    /// A connection was accepted, and its first bytes may be our magic.
+    /// Registers an accepted connection whose first bytes match the magic so far.
     pub fn accept(&mut self, now: Instant, connection: ConnectionId) {
         self.connections.insert(connection, Connection::new(Role::Stranger, now));
     }
 
-    /// A caller that has not shown who it is makes room for another one.
+    /// Closes an unauthenticated connection to make room for another one.
     pub fn give_way(&mut self, now: Instant, connection: ConnectionId) {
         self.abandon(now, connection, "too many unauthenticated peer connections");
     }
 
-    /// A connection that was ordered is open.
+    /// Starts the handshake on a connection that the driver has opened.
     pub fn connected(&mut self, now: Instant, connection: ConnectionId, mark: Marks<'_>) {
         let Some(&Connection { role: Role::Outgoing(id, lane), .. }) =
             self.connections.get(&connection)
@@ -272,7 +273,7 @@ impl Links {
         }
     }
 
-    /// Gives a connection up.
+    /// Closes a connection at once, discarding its output.
     fn abandon(&mut self, now: Instant, connection: ConnectionId, reason: &str) {
         let Some(gone) = self.connections.remove(&connection) else { return };
         self.orders.push_back(Order::Close { connection, at_once: true });
@@ -329,7 +330,7 @@ impl Links {
         self.peers.get(&id)?.heard
     }
 
-    /// Tells whether a peer came up or went down.
+    /// Recomputes whether a peer is up, and reports a change to the host.
     fn review(&mut self, id: MemberId) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let speaks = [Lane::Control, Lane::Entries]
@@ -345,7 +346,7 @@ impl Links {
         } else {
             Order::Down(id)
         });
-        // The first line is etcd's: scripts wait for it.
+        // The "established" line has etcd's wording, because scripts wait for it.
         let peer = self.label(id);
         let text = match up {
             true => format!("established TCP streaming connection with remote peer {peer}"),
@@ -354,7 +355,8 @@ impl Links {
         self.orders.push_back(Order::Log(Level::Info, text));
     }
 
-    /// These bytes came in. `mark` tells the highest entry that a peer ever acknowledged here.
+    /// Processes received bytes. `mark` returns the highest entry that a peer ever acknowledged to this
+    /// member.
     pub fn receive(
         &mut self,
         now: Instant,
@@ -470,7 +472,7 @@ impl Links {
         Ok(())
     }
 
-    /// Sends a message, or drops it if there is no connection or too much waits for it.
+    /// Sends a message, or drops it if there is no connection or its output is full.
     pub fn send(&mut self, now: Instant, to: MemberId, message: Message) {
         self.try_send(now, to, message);
     }
@@ -514,7 +516,7 @@ impl Links {
         None
     }
 
-    /// Tells a peer how this member is, unless it has enough to read.
+    /// Sends this member's statistics to a peer, unless the output is full.
     pub fn tell_vitals(&mut self, now: Instant, to: MemberId, vitals: &Vitals) {
         self.tell_health(now, to, vitals, None);
     }
@@ -556,7 +558,7 @@ impl Links {
         may_send
     }
 
-    /// The next such message that a peer has sent.
+    /// The next `TopMessage` received from a peer.
     pub(crate) fn next_top(&mut self) -> Option<(MemberId, TopMessage)> {
         self.tops.pop_front()
     }
@@ -577,7 +579,7 @@ impl Links {
         self.connections.get(&connection).map_or(&[], |found| &found.output)
     }
 
-    /// That much of the output was taken.
+    /// Consumes the output that the driver has written.
     pub fn written(&mut self, now: Instant, connection: ConnectionId, bytes: usize) {
         let Some(found) = self.connections.get_mut(&connection) else { return };
         let bytes = bytes.min(found.output.len());
@@ -589,7 +591,7 @@ impl Links {
         }
     }
 
-    /// Time has passed: opens, pings, and gives up.
+    /// Runs the timers: dials peers, sends pings and closes connections that have timed out.
     pub fn tick(&mut self, now: Instant) {
         let due: Vec<_> = self
             .connections
@@ -652,7 +654,7 @@ impl Links {
     }
 }
 
-/// Tells the highest entry that a peer ever acknowledged to this member.
+/// Returns the highest entry that a peer ever acknowledged to this member.
 pub type Marks<'a> = &'a dyn Fn(MemberId) -> Position;
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
-//! What members say once they have greeted each other, as frames and back.
+//! Encodes and decodes the messages that members exchange after the handshake.
 //!
-//! What carries payloads has its own layout, in which an entry keeps the checksum that its maker
-//! gave it; everything else is small and goes through `control`.
+//! Messages with payloads have their own layout, in which an entry keeps its original checksum. All others
+//! are small and are encoded by `control`.
 
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::panic, clippy::as_conversions))]
 
@@ -103,7 +103,7 @@ fn put_control(out: &mut BytesMut, code: u32, fields: impl serde::Serialize) {
 /// The message that a frame carries; none for a ping, and for what a later version has added.
 ///
 /// # Errors
-/// When the content is not what its kind demands, or an entry or chunk is not what its maker made.
+/// If the content is malformed, or the checksum of an entry or chunk does not match.
 pub fn decode(frame: Frame) -> Result<Option<Message>, DecodeError> {
     match frame.kind {
         Kind::Ping | Kind::Unknown => Ok(None),

@@ -1,11 +1,11 @@
 //! How members talk to each other: a handshake, then checksummed frames.
 //!
-//! The one idea: each member opens its own connections to every other member, three of them, and
-//! speaks only on those; on the ones that it accepted it only listens, but for the answer to the
-//! handshake. The *control* lane carries votes, heartbeats and acknowledgements, the *entries* lane
-//! entries and larger forwarded commands, the *bulk* lane snapshots: on a slow link megabytes of
-//! entries may wait, and a heartbeat or a read round behind them would come too late. Words of
-//! different lanes may overtake each other, which Raft allows; entries among themselves do not.
+//! Each member dials three connections (lanes) to every peer and sends only on those. On an accepted
+//! connection it only receives, apart from the handshake response. The *control* lane carries votes,
+//! heartbeats and acknowledgements, the *entries* lane entries and larger forwarded commands, and the *bulk*
+//! lane snapshots. On a slow link megabytes of entries may be queued, and a heartbeat or `ReadIndex` message
+//! behind them would arrive too late. Messages on different lanes may be reordered, which Raft allows.
+//! Entries stay in order.
 //!
 //! ```text
 //! opens:    magic, version, Hello { cluster, from, to, incarnation, lane, mark }, a proof
@@ -13,11 +13,11 @@
 //! opens:    frame, frame, ...  (a ping when there is nothing to say)
 //! ```
 //!
-//! The proofs show that both belong to the cluster: `links/belonging.rs` tells who is heard.
+//! A proof is a message authentication code that shows cluster membership: see `links/belonging.rs`.
 //!
-//! The invariant: whatever the other side sends, a length is checked before memory is taken for
-//! it, a frame's checksum before it is read, and an entry's checksum before it is believed. A
-//! connection that breaks a rule is closed: the sender opens another one.
+//! Input is never trusted: a length is checked before memory is allocated, a frame's checksum before it is
+//! decoded, and an entry's checksum before it is used. A protocol error closes the connection, and the sender
+//! reconnects.
 //!
 //! Losing a message is allowed (Raft repairs it), changing or repeating one on a connection is not.
 

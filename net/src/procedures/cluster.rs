@@ -172,7 +172,8 @@ impl<'a, E: Environment> Cluster<'a, E> {
                 Err(error) => errors.push(error),
             }
         }
-        // A refusal says more than silence, and one distrusted endpoint says nothing about the others.
+        // A refusal is more informative than no response, and one distrusted endpoint says nothing about the
+        // others.
         let rank = |error: &CallError| match (error, error.cause()) {
             (CallError::Distrusted(_), _) => 3,
             (CallError::Unreachable(_), _) => 2,
@@ -183,7 +184,8 @@ impl<'a, E: Environment> Cluster<'a, E> {
         Err(errors.into_iter().min_by_key(rank).unwrap_or_else(none))
     }
 
-    /// The list comes from a trusted endpoint, but a password that went over TLS must not go without.
+    /// Adds the members' client URLs to the endpoints. If TLS is in use, plaintext URLs are skipped to
+    /// protect the password.
     fn learn(&mut self, members: &[Member]) {
         let needs_tls = is_secure(&self.endpoints[0].url);
         for url in members.iter().flat_map(|member| &member.client_urls) {
@@ -202,7 +204,7 @@ impl<'a, E: Environment> Cluster<'a, E> {
         self.perform_by(plan, step, &mut PeerRoute::default()).await
     }
 
-    /// The same, with a second way for changes that a client may not request.
+    /// Like `perform`, but can fall back to the peer port for changes that a client is not permitted to make.
     pub(super) async fn perform_by(
         &mut self,
         plan: &Plan,

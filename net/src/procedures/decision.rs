@@ -48,7 +48,7 @@ pub enum Decision {
     Join(Bootstrap),
     /// Get a new ID from this cluster.
     Rejoin(Running),
-    /// Ask again. The text says for whom, and the way out.
+    /// Query the peers again. The text names the awaited members and what the operator can do.
     Wait(String),
     /// Exit with this error.
     Refuse(String),
@@ -75,7 +75,8 @@ pub fn founder<'a>(
     Bootstrap { cluster: ClusterId::of(&ids), member: MemberId::of_bootstrap(own, token), members }
 }
 
-/// The ID of a restored cluster, which its token can recognize.
+/// The ID of a restored cluster. Its low bits derive from the token, so a member with that token can
+/// recognize it.
 #[must_use]
 pub fn restored_id(id: ClusterId, token: &str) -> ClusterId {
     ClusterId(id.0 & !TOKEN_BITS | MemberId::of_bootstrap(&[], token).0 & TOKEN_BITS)
@@ -123,7 +124,7 @@ impl Newcomer {
         self.is_restored(running) || running.members.iter().any(is_initial)
     }
 
-    /// The first words are etcd's.
+    /// The message starts with etcd's wording.
     fn already_bootstrapped(&self, id: MemberId) -> Decision {
         Decision::Refuse(format!(
             "member {id} has already been bootstrapped, and cannot return without its data. Check \
@@ -203,7 +204,8 @@ impl Round<'_> {
         clusters(self.newcomer, self.answers)
     }
 
-    /// With one of the two flags: what to do if a peer belongs to a cluster that may hold data.
+    /// With `--rejoin-wiped` or `--bootstrap-requires-all-members`: what to do if a peer belongs to a cluster
+    /// that may hold data.
     fn beside_data(
         &self,
         clusters: &[Running],
@@ -250,7 +252,7 @@ impl Round<'_> {
         }
     }
 
-    /// `--initial-cluster-state=existing`: the running cluster's IDs count.
+    /// `--initial-cluster-state=existing`: the member adopts the running cluster's IDs.
     fn join(
         &self,
         clusters: &[Running],

@@ -45,7 +45,7 @@ pub use self::restore::{RunningCluster, may_restore, may_restore_if_new};
 pub use self::retire::{Retirement, retire};
 pub use self::trust::Trust;
 
-/// Calls and time.
+/// The network, clock and log that a procedure uses.
 #[expect(async_fn_in_trait, reason = "a procedure stays on one thread, so no future must be Send")]
 pub trait Environment {
     /// The time on a monotonic clock, since any fixed moment.

@@ -1,6 +1,6 @@
-//! Answers on their way out: what a stream has to send goes when there is room for it.
+//! Sends responses as the flow-control windows and the output buffer allow.
 //!
-//! A stream that could not send everything stands in the connection's queue, once, until it can.
+//! A stream that could not send everything is queued, at most once, to continue later.
 
 use bytes::Bytes;
 
@@ -10,11 +10,11 @@ use crate::http2::frame::ErrorCode;
 use crate::http2::incoming::Incoming;
 use crate::http2::sender::{self, Outgoing, Progress};
 
-/// What is held of answers that wait for the peer's windows.
+/// The memory held by unsent responses.
 #[derive(Debug, Default)]
 pub(super) struct Unsent {
     pub(super) bytes: [usize; Class::COUNT],
-    /// Of those that are asked for piece by piece.
+    /// The part that belongs to pulled bodies.
     pub(super) pieces_bytes: usize,
 }
 
@@ -45,7 +45,7 @@ impl Connection {
         }
     }
 
-    /// Sends the head of an answer, and as much of its body as goes at once.
+    /// Sends a response's headers, and as much of its body as can be sent at once.
     pub(super) fn answer(&mut self, id: u32, response: Response) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         assert!(stream.outgoing.is_none(), "a stream is answered once");
@@ -87,7 +87,7 @@ impl Connection {
         self.advance(id);
     }
 
-    /// Lets a stream send, if there is room, and keeps its place in the queue.
+    /// Sends a stream's next frame if possible, and queues the stream again if it has more.
     pub(super) fn advance(&mut self, id: u32) {
         let room = self.sender.output.len() < sender::OUTPUT_BYTES_TARGET;
         let Some(stream) = self.streams.get_mut(&id) else { return };
@@ -99,7 +99,7 @@ impl Connection {
         let sent_before = self.sender.output.len();
         let progress = outgoing.advance(id, &mut stream.window, &mut self.sender);
         self.unsent.add(outgoing);
-        // Clients ping while they receive, to find out how large a window is worth having.
+        // Clients ping while they receive, to estimate the bandwidth-delay product. That is not a strike.
         if self.sender.output.len() > sent_before {
             self.keepalive.on_sent();
             stream.idle_checks = 0;
@@ -111,12 +111,12 @@ impl Connection {
                 stream.pulled = true;
                 line_up(&mut self.pulled, id, &self.streams);
             }
-            // A window that opens makes it ready.
+            // A window update queues a blocked stream again.
             Progress::Wanting | Progress::Idle | Progress::Blocked => {}
         }
     }
 
-    /// The stream whose answer was asked for is given some of it, or its end.
+    /// Marks a pull as served, if this stream is at the front of `pulled`.
     pub(super) fn give(&mut self, id: u32) {
         let was_asked = self.pulled.pop_front_if(|first| *first == id).is_some();
         if let Some(stream) = self.streams.get_mut(&id).filter(|_| was_asked) {
@@ -124,7 +124,7 @@ impl Connection {
         }
     }
 
-    /// The answer is complete.
+    /// Removes a stream whose response is complete.
     fn finish(&mut self, id: u32) {
         let Some(stream) = self.streams.remove(&id) else { return };
         self.held_bytes -= stream.held_bytes();
@@ -140,10 +140,10 @@ impl Connection {
     pub(super) fn end_with(&mut self, id: u32, trailers: Vec<(&'static str, Bytes)>) {
         self.give(id);
         let Some(stream) = self.streams.get_mut(&id) else { return };
-        // Nobody is there any more who could be asked for the rest, wherever it stands in the queue.
+        // The body's producer is gone, so the stream must not be pulled even if it is still queued.
         stream.pulled = false;
         let Some(outgoing) = &mut stream.outgoing else { return };
-        // What a lazy body holds goes with it.
+        // Ending drops a lazy body, so the memory is counted again.
         self.unsent.remove(outgoing);
         outgoing.end(trailers);
         self.unsent.add(outgoing);

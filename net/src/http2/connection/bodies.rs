@@ -1,7 +1,7 @@
-//! Bodies on their way in.
+//! Receives request bodies, with flow control.
 //!
-//! A body costs window: each stream begins with a small one, and more is promised only while there
-//! is room for it. Who has to wait is asked for nothing, so waiting costs no memory.
+//! Each stream starts with a small receive window, and more is granted only within the memory budget. A
+//! client without a window cannot send, so a waiting body uses no further memory.
 
 use bytes::Bytes;
 
@@ -33,8 +33,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Counts received data and opens the connection's window again: always, so that bodies
-    /// which wait for each other cannot use it up.
+    /// Counts received data and replenishes the connection's window. This is unconditional, so that
+    /// incomplete bodies cannot exhaust the window and deadlock.
     fn take_window(&mut self, bytes: u32) -> Result<(), Fault> {
         let exceeded = |Exceeded| Fault(ErrorCode::FlowControl, "flow-control window is exceeded");
         if let Some(more) = self.receiving.take(bytes).map_err(exceeded)? {
@@ -43,7 +43,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Tells a new call that does not wait for its first message.
+    /// Delivers a bidirectional streaming call without waiting for its first message.
     pub(super) fn begin_conversation(&mut self, id: u32) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         self.held_bytes -= stream.held_bytes();
@@ -83,7 +83,7 @@ impl Connection {
         }
     }
 
-    /// Lets a stream's client go on with its body; false if there is no room for more of it.
+    /// Grants a stream more receive window if it needs some. Returns false if the memory budget forbids it.
     pub(super) fn open_window(&mut self, id: u32) -> bool {
         let stream = self.streams.get_mut(&id).map(Box::as_mut);
         let takes =
@@ -94,7 +94,7 @@ impl Connection {
         if more == 0 {
             return true;
         }
-        // What holds nothing needs no room.
+        // The budget applies only to data that will be buffered.
         if missing > 0 && self.held_bytes + more as usize > self.room {
             return false;
         }
@@ -112,7 +112,7 @@ impl Connection {
         }
     }
 
-    /// Lets those go on that wait for room, as far as there is some.
+    /// Grants windows to the waiting streams, in order, as far as the memory budget allows.
     pub(super) fn feed(&mut self) {
         while let Some(id) = self.hungry.front().copied()
             && self.open_window(id)
@@ -138,7 +138,7 @@ impl Connection {
         }
     }
 
-    /// Answers a stream in place of the API, which hears that it is over if it knows of it.
+    /// Ends a stream with an error response. If the API already has the request, it gets a cancellation.
     fn refuse(&mut self, id: u32, ended: bool, status: &Status) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         self.held_bytes -= stream.held_bytes();

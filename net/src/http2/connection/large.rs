@@ -13,11 +13,11 @@ use crate::http::Protocol;
 use crate::http2::frame::ErrorCode;
 use crate::http2::sender::Outgoing;
 
-/// Large responses of a class before no further request of it begins.
+/// At this many large responses, further requests of the class are deferred.
 const LARGE_ANSWERS_MAX: usize = 1_024;
 /// The same for the size of the parked ones.
 const PARKED_BYTES_MAX: u64 = 256 << 20;
-/// What a response counts whose size is not known.
+/// The assumed size of a response whose size is unknown.
 const UNKNOWN_BYTES: u64 = 2 << 20;
 /// How many are sent side by side. Each of those holds an encoded piece.
 pub(super) const SENT_MAX: usize = 64;

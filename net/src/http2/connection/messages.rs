@@ -1,14 +1,14 @@
 //! Messages that wait until their call can take them.
 //!
-//! They stand in their stream's inbox, and the stream's window is not opened meanwhile: so a client
-//! that sends faster than it is served, or than it reads its answers, fills one window and no more.
+//! They are kept in the stream's inbox, and the stream's window is not replenished meanwhile. A client that
+//! sends faster than it is served, or than it reads responses, can therefore fill only one window.
 
 use super::{Class, Connection};
 use crate::http::{Event, StreamId};
 use crate::http2::inbox::Waiting;
 
 impl Connection {
-    /// A call takes no further message, or takes them again.
+    /// Pauses or resumes the delivery of a call's messages.
     pub(super) fn hold_messages(&mut self, id: u32, is_held: bool) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         if !is_held && stream.inbox.is_none() {
@@ -21,7 +21,7 @@ impl Connection {
         }
     }
 
-    /// Keeps a request until it may begin, and what follows it with it.
+    /// Defers a request, and its later messages, until its class has capacity.
     pub(super) fn put_off(&mut self, class: Class, request: Event) {
         if let Event::Request(StreamId(id), _) = &request {
             self.hold_messages(*id, true);
@@ -33,7 +33,7 @@ impl Connection {
         self.late += 1;
     }
 
-    /// Whether an event joins others of its stream that wait.
+    /// Moves a message or end event to its stream's inbox, if there is one. Returns whether it did.
     pub(super) fn is_set_aside(&mut self, event: &Event) -> bool {
         let (Event::Message(StreamId(id), _) | Event::End(StreamId(id))) = event else {
             return false;
@@ -52,7 +52,7 @@ impl Connection {
         true
     }
 
-    /// The next message that has waited, of a call that takes it.
+    /// The next inbox message of a resumed call.
     pub(super) fn next_message(&mut self) -> Option<Event> {
         while let Some(id) = self.resumed.front().copied() {
             let stream = self.streams.get_mut(&id);
@@ -79,7 +79,7 @@ impl Connection {
         None
     }
 
-    /// Nothing waits any more: the client may go on.
+    /// Removes an empty inbox and replenishes the stream's window.
     fn close_inbox(&mut self, id: u32) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         self.held_bytes -= stream.held_bytes();

@@ -1,4 +1,4 @@
-//! What the peer takes: of a stream, and of the whole connection (RFC 9113, 5.2).
+//! The send windows of the streams and of the connection (RFC 9113, 5.2).
 
 use super::Connection;
 use crate::http2::frame::{self, ErrorCode};

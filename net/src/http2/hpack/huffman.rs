@@ -87,8 +87,8 @@ const fn rows() -> [Row; BITS_MAX] {
     rows
 }
 
-/// [`first_symbol`] of each byte with zeros behind it. Letters, digits and most marks have codes of
-/// eight bits or fewer, which their first byte tells.
+/// [`first_symbol`] of each byte, padded with zeros. Letters, digits and most punctuation have codes of at
+/// most eight bits, so one lookup decodes them.
 static BY_FIRST_BYTE: [(u16, u32); 256] = {
     let mut table = [(0, 0); 256];
     let mut byte = 0;
@@ -109,7 +109,7 @@ const fn first_symbol(ahead: u64) -> (u16, u32) {
     (SORTED[row.offset + ((ahead - row.first) >> (32 - row.bits)) as usize], row.bits)
 }
 
-/// Appends the text behind an encoded string.
+/// Decodes a string and appends it to `text`.
 pub(super) fn decode(encoded: &[u8], text: &mut Vec<u8>) -> Result<(), Malformed> {
     text.reserve(encoded.len() * 2);
     let mut input = encoded.iter();

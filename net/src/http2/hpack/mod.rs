@@ -10,25 +10,26 @@ use bytes::{BufMut, BytesMut};
 
 use table::{DynamicTable, STATIC};
 
-/// Why a header block cannot be understood. The connection ends: the table is out of step.
+/// Why a header block cannot be decoded. This is a connection error, because the dynamic table is out of
+/// sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Malformed {
     /// The block ends within a field.
     Truncated,
-    /// An integer is larger than anything here can be.
+    /// An integer is too large.
     Integer,
     /// No entry has that index.
     Index,
-    /// A Huffman code that is not one.
+    /// Invalid Huffman encoding.
     Huffman,
-    /// The table is resized beyond what was allowed, or behind a field.
+    /// A table size update exceeds the limit, or follows a field.
     TableSize,
-    /// More fields are to be remembered than any table holds, many times over.
+    /// The block inserts far more fields than the dynamic table can hold.
     Churn,
 }
 
 impl Malformed {
-    /// For whoever looks into it.
+    /// The debug text for the GOAWAY frame.
     pub(super) fn text(self) -> &'static str {
         match self {
             Self::Truncated => "header block is truncated",
@@ -41,27 +42,27 @@ impl Malformed {
     }
 }
 
-/// Fields that one block may have remembered. The table holds 128 at most, and each may cost a copy
-/// of four kilobytes for two bytes that were sent.
+/// The limit on table insertions per block. The table holds at most 128 entries, and a two-byte insertion can
+/// cost a 4 KiB copy.
 const REMEMBERED_MAX: usize = 1_024;
 
 /// Reads header blocks.
 #[derive(Debug, Default)]
 pub struct Decoder {
     table: DynamicTable,
-    /// The literal that is being read; kept for its memory.
+    /// The literal being decoded. The buffers are reused.
     name: Vec<u8>,
     value: Vec<u8>,
-    /// Bytes that were copied into the table since somebody asked.
+    /// Bytes copied into the table since the last `take_remembered_bytes`.
     remembered_bytes: usize,
 }
 
 impl Decoder {
-    /// Reads one block and hands over its fields in order: name, value, and how many bytes of them
-    /// come from a table. A byte or two stand for those.
+    /// Decodes one block, and calls `field` with each name, value, and the number of their bytes that came
+    /// from a table.
     ///
     /// # Errors
-    /// When it breaks a rule of HPACK; what came before it may have been handed over.
+    /// If the block is invalid. `field` may already have been called for earlier fields.
     pub fn decode(
         &mut self,
         block: &[u8],
@@ -99,13 +100,12 @@ impl Decoder {
         self.table.generation
     }
 
-    /// What the table has cost since this was last asked, in bytes: two that were sent may have
-    /// thousands copied.
+    /// Returns and resets the number of bytes copied into the table, which can far exceed the bytes received.
     pub(super) fn take_remembered_bytes(&mut self) -> usize {
         std::mem::take(&mut self.remembered_bytes)
     }
 
-    /// Reads a literal field, which may be one to remember (RFC 7541, 6.2).
+    /// Decodes a literal field, and adds it to the dynamic table if `remember` is set (RFC 7541, 6.2).
     fn literal(
         &mut self,
         input: &mut Input<'_>,

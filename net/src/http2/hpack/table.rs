@@ -69,10 +69,10 @@ pub(super) const STATIC: [(&str, &str); 61] = [
 
 /// What an entry costs beside its text (RFC 7541, 4.1).
 const ENTRY_BYTES: usize = 32;
-/// The size that is never announced otherwise (RFC 9113, 6.5.2: SETTINGS_HEADER_TABLE_SIZE).
+/// The default of `SETTINGS_HEADER_TABLE_SIZE`, which this server never changes (RFC 9113, 6.5.2).
 const TABLE_BYTES_MAX: usize = 4096;
 
-/// The fields that the peer told us to remember, the newest first.
+/// The fields that the peer has indexed, newest first.
 ///
 /// # Invariants
 /// - `bytes` is the sum of all entries' sizes, and never above `bytes_max`.
@@ -122,7 +122,8 @@ impl DynamicTable {
         true
     }
 
-    /// Every change begins here.
+    /// Evicts the oldest entries down to `bytes_max`. Every change calls this, so it also advances
+    /// `generation`.
     fn evict(&mut self, bytes_max: usize) {
         self.generation += 1;
         while self.bytes > bytes_max {

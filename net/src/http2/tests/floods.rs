@@ -67,7 +67,7 @@ fn compressed_fields_count_as_what_they_are() {
     let refused = streams(&mut server, RESET).len();
     let held = (HEADS as usize - refused) * 3 * 4_000;
     assert!((32 << 20..66 << 20).contains(&held), "{held}");
-    // Who gives them up may begin others.
+    // After resetting these streams, the client may open others.
     (0..HEADS).for_each(|n| server.receive(NOW, &frame(RESET, 0, 2 * n + 1, &[0, 0, 0, 8])));
     server.receive(NOW, &get(2 * HEADS + 1));
     assert!(matches!(server.next_event(NOW), Some(Event::Request(..))));
@@ -137,7 +137,7 @@ fn empty_messages_count_as_events() {
     assert!(server.next_event(NOW).is_none(), "nobody had heard of the call");
 }
 
-/// Each of them moves the window of every stream.
+/// Each SETTINGS frame updates the window of every stream.
 #[test]
 fn settings_cost_what_they_move() {
     let mut server = greeted();
@@ -151,8 +151,8 @@ fn settings_cost_what_they_move() {
     assert_eq!(streams(&mut server, 7), [0]);
 }
 
-/// What a stream takes beside its bytes was not counted, nor a head that is not complete: a kilobyte
-/// for twenty bytes sent, and megabytes that nobody knew of.
+/// The memory accounting must include each stream's overhead (a kilobyte for twenty bytes sent) and
+/// incomplete header blocks.
 #[test]
 fn streams_count_while_there_is_something_to_do_on_them() {
     const STREAMS: u32 = 1_000;
@@ -162,7 +162,7 @@ fn streams_count_while_there_is_something_to_do_on_them() {
     (0..STREAMS).for_each(|n| server.receive(NOW, &frame(RESET, 0, 2 * n + 1, &[0, 0, 0, 8])));
     while server.next_event(NOW).is_some() {}
     assert_eq!(server.held_bytes(), 0);
-    // Nobody takes the answers.
+    // The client reads no responses.
     server.receive(NOW, &frame(4, 0, 0, &[0, 4, 0, 0, 0, 0]));
     for n in STREAMS..2 * STREAMS {
         server.receive(NOW, &get(2 * n + 1));

@@ -1,4 +1,4 @@
-//! Calls that live long: they say something now and then, and hear messages as they can take them.
+//! Long-lived streaming calls, with backpressure in both directions.
 
 use super::*;
 
@@ -27,7 +27,7 @@ fn message(stream: u32, text: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// A server with one call that was told and answered by a pulled body.
+/// A server with one delivered call, whose response is a pulled body.
 fn serving() -> Connection {
     let mut server = connection();
     server.receive(NOW, PREFACE);
@@ -47,12 +47,12 @@ fn told(server: &mut Connection) -> Vec<Bytes> {
     told
 }
 
-/// A client with a watch that he has not made yet was never told that there was no leader.
+/// A client must learn that there is no leader even if it has not created a watch on its stream yet.
 #[test]
 fn conversations_begin_before_their_first_message() {
     let mut server = connection();
     server.receive(NOW, PREFACE);
-    // As many as would hold up all that follows if an answer to each were waited for.
+    // Enough calls to defer later requests, if each counted as an outstanding response.
     for number in 0..1_000 {
         server.receive(NOW, &call_to(2 * number + 1, "/etcdserverpb.Watch/Watch"));
     }
@@ -73,7 +73,7 @@ fn who_has_nothing_to_say_is_not_asked_until_he_has() {
     assert!(matches!(server.next_pull(), Some((StreamId(1), _))));
     server.sleep(StreamId(1));
     assert_eq!(server.next_pull(), None);
-    // More window is no reason to ask.
+    // A window update does not wake a sleeping body.
     server.receive(NOW, b"\0\0\x04\x08\0\0\0\0\x01\0\0\0\x08");
     server.pump();
     assert_eq!(server.next_pull(), None);
@@ -88,8 +88,8 @@ fn who_has_nothing_to_say_is_not_asked_until_he_has() {
     assert_eq!(sent, [0, 1, 3], "data, trailers, and the rest of the request is not wanted");
 }
 
-/// A client that asks more than it is answered must not fill the member's memory: what its call
-/// cannot take waits, and the window closes behind it.
+/// A client that sends faster than it is served must not exhaust memory: its messages are queued, and its
+/// window closes.
 #[test]
 fn messages_wait_in_order_while_their_call_takes_none() {
     let mut server = serving();
@@ -112,7 +112,7 @@ fn messages_wait_in_order_while_their_call_takes_none() {
     assert_eq!(server.held_bytes(), empty);
 }
 
-/// Five bytes make an event of hundreds: one reading of them made megabytes, and the next one more.
+/// Five bytes of input become an event of hundreds, so one read can queue megabytes.
 #[test]
 fn a_client_that_says_more_than_is_heard_is_read_no_further() {
     let mut server = serving();
@@ -128,8 +128,7 @@ fn a_client_that_says_more_than_is_heard_is_read_no_further() {
     assert!(heard > 1_000 && server.has_event());
 }
 
-/// Streams that wait for something to happen take no room from those that have something to say: a
-/// member short of memory told nobody anything who had a hundred watches.
+/// Idle watches must not use up the memory budget, or a member that is short of memory sends no events.
 #[test]
 fn whoever_sleeps_keeps_nobody_from_speaking() {
     let mut server = serving();
@@ -149,8 +148,7 @@ fn whoever_sleeps_keeps_nobody_from_speaking() {
     assert!(matches!(server.next_event(NOW), Some(Event::Request(..))), "others may begin");
 }
 
-/// Whoever listed everything again and again heard of changes seconds late: his watch, on the same
-/// connection, was asked for nothing while large answers waited, nor was it told what he asked it.
+/// Unsent large responses must not delay the events or requests of a watch on the same connection.
 #[test]
 fn large_answers_keep_no_watch_from_hearing_and_speaking() {
     let mut server = serving();
@@ -190,7 +188,7 @@ fn a_held_calls_client_is_given_no_window() {
     server.hold(StreamId(1), false);
     assert_eq!(told(&mut server).len(), 65_000 / 205);
     assert_eq!(window_updates(&mut server), 1, "it is opened again");
-    // A call that ends takes along what still waits.
+    // Resetting a call frees its queued messages.
     server.receive(NOW, &large);
     server.hold(StreamId(1), true);
     assert!(told(&mut server).is_empty());
@@ -199,8 +197,7 @@ fn a_held_calls_client_is_given_no_window() {
     assert_eq!(server.held_bytes(), server.output().len());
 }
 
-/// What waited for a call was counted twice when its client had nothing more to say, and what came next
-/// ended the member.
+/// Regression test: a half-close miscounted the inbox's bytes, which then crashed the member.
 #[test]
 fn a_client_may_end_his_side_while_his_messages_wait() {
     let mut server = serving();
@@ -218,8 +215,7 @@ fn a_client_may_end_his_side_while_his_messages_wait() {
     assert!(server.next_event(NOW).is_none() && server.held_bytes() <= empty);
 }
 
-/// One large event for a watch that nobody read silenced all others of its connection, and the answers
-/// to those who kept leases alive with them.
+/// A large event for an unread watch must not block the connection's other watches or lease keep-alives.
 #[test]
 fn a_watch_that_is_not_read_silences_no_other() {
     let mut server = serving();
@@ -240,7 +236,7 @@ fn a_watch_that_is_not_read_silences_no_other() {
     }
 }
 
-/// Who has no window is met in no queue: those who came and went while he had none stayed in it.
+/// The queues are not drained while the window is closed, so closed streams must be purged from them.
 #[test]
 fn streams_that_have_gone_leave_the_queues() {
     let mut server = serving();
@@ -257,7 +253,7 @@ fn streams_that_have_gone_leave_the_queues() {
     assert!(server.ready.len() <= 8, "{}", server.ready.len());
 }
 
-/// Whoever takes a byte of each of many watches is not given a large event for all of them.
+/// A client that reads one byte of each of many watches must not get a large event buffered for each.
 #[test]
 fn what_many_slow_watches_hold_is_bounded() {
     let mut server = serving();

@@ -75,7 +75,7 @@ impl Links {
         }
     }
 
-    /// Sends it to the connected peers.
+    /// Sends this member's announcement to the connected peers.
     pub(crate) fn announce(&mut self, now: Instant) {
         self.announce_on(now, &[Lane::Control]);
     }
@@ -151,8 +151,8 @@ impl Links {
         self.announcements.abstains && matches!(message, Message::Raft(_))
     }
 
-    /// Whether a removal that is reported on this connection counts. That by a forced start does only if
-    /// this member's history has yielded.
+    /// Whether to act on a removal that is reported on this connection. A removal by another history
+    /// (`--force-new-cluster`) applies only if this member's history has yielded.
     pub(super) fn accepts_removal(&self, connection: ConnectionId) -> bool {
         self.announcements.has_yielded || self.announced(connection) != Announced::Other
     }
@@ -176,7 +176,7 @@ impl Links {
         }
     }
 
-    /// The end of a hello to this member.
+    /// The announcement that ends a hello to member `to`.
     pub(super) fn seal_call(&self, to: MemberId) -> Sealed {
         self.seal(CALL, &to.0.to_le_bytes())
     }
@@ -238,7 +238,7 @@ impl Links {
                 let is_listed = self.is_at_listed_address(id) && !self.keys.is_given();
                 (self.route_to(id), is_listed || self.is_proven(&sealed, RESPONSE, &found.hello))
             }
-            // A copy of a member can call too, with verdicts from a drill.
+            // The caller may run on a copy of the member's data, with verdicts from a recovery drill.
             Role::Incoming(id, _) => {
                 let peer = self.peers.get(&id).filter(|peer| peer.up);
                 (

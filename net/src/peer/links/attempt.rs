@@ -1,4 +1,4 @@
-//! The attempts to reach a peer on one lane: made, failed, made again a little later.
+//! Connection attempts to one peer on one lane, with exponential backoff.
 
 use quorra_core::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ const RETRY_MIN: Duration = Duration::from_millis(100);
 /// The longest pause between attempts.
 pub(super) const RETRY_MAX: Duration = Duration::from_secs(1);
 
-/// What leads to a peer on one lane.
+/// The outgoing connection to a peer on one lane.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Outgoing {
     pub(super) state: Attempt,
@@ -19,16 +19,16 @@ pub(super) struct Outgoing {
     pub(super) refusal: Option<Rejection>,
 }
 
-/// How far an attempt is.
+/// The state of a connection attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Attempt {
-    /// The next one begins then.
+    /// Backing off until this time.
     Waiting(Instant),
-    /// The driver was asked for a connection; given up then.
+    /// The driver is connecting, with this deadline.
     Opening(ConnectionId, Instant),
-    /// The hello is out; given up then.
+    /// The hello has been sent, and the response is due by this deadline.
     Greeting(ConnectionId, Instant),
-    /// Welcome: messages may be sent.
+    /// The handshake has succeeded, so messages may be sent.
     Open(ConnectionId),
 }
 
@@ -42,7 +42,7 @@ impl Outgoing {
         }
     }
 
-    /// Waits twice as long as the last time, up to a bound, and up to a half more by chance.
+    /// Schedules the next attempt with capped exponential backoff, plus up to 50% of jitter.
     pub(super) fn fail(&mut self, now: Instant, thousandths: u64) {
         let doubled = RETRY_MIN * 2_u32.saturating_pow(self.failures.min(10));
         let pause = doubled.min(RETRY_MAX);

@@ -1,8 +1,8 @@
 //! The entries that wait in a connection's output.
 //!
-//! A leader sends again what is not acknowledged. On a slow link the first copy may not have left
-//! yet: a second one behind it would tell the peer nothing, and would only keep heartbeats waiting.
-//! A connection loses nothing while it lives, so repeats of what still waits are dropped.
+//! A leader retransmits unacknowledged entries. On a slow link the first copy may still be queued, and a
+//! second one would only delay later messages. An open connection loses nothing, so duplicates of queued
+//! entries are dropped.
 
 use std::collections::VecDeque;
 
@@ -32,27 +32,27 @@ impl Span {
     }
 }
 
-/// What waits, in the order of its bytes.
+/// The queued ranges of entries, in output order.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
-    /// Bytes that were ever taken.
+    /// The total number of bytes written to the connection.
     taken: u64,
-    /// With the bytes that will have been taken when all of it is gone.
+    /// Each range, with the value of `taken` at which its message is completely written.
     spans: VecDeque<(u64, Span)>,
 }
 
 impl Backlog {
-    /// Whether all of these entries wait already, in one message.
+    /// Whether one queued message already contains all of these entries.
     pub(super) fn holds(&self, span: &Span) -> bool {
         self.spans.iter().any(|(_, waiting)| waiting.holds(span))
     }
 
-    /// These entries wait now, at the end of so many bytes.
+    /// Records a newly queued message. `waiting_bytes` is the output's length including that message.
     pub(super) fn add(&mut self, span: Span, waiting_bytes: usize) {
         self.spans.push_back((self.taken + waiting_bytes as u64, span));
     }
 
-    /// That many bytes were taken.
+    /// Records written bytes, and forgets the messages that are completely written.
     pub(super) fn take(&mut self, bytes: usize) {
         self.taken += bytes as u64;
         while self.spans.front().is_some_and(|(end, _)| *end <= self.taken) {

@@ -1,8 +1,8 @@
-//! Who is heard at a peer port: whoever shows that it belongs to the cluster.
+//! Peer authentication: a connecting peer must prove that it belongs to the cluster.
 //!
-//! The members of a cluster share a key. Its first leader draws it, the log brings it to everybody,
-//! and from it follows a key of each member's own, by which a member proves each hello and each
-//! answer to one. With `--peer-secret-file` the file takes the key's place from the first word on.
+//! The members share a cluster key. The first leader generates it, and the log replicates it. Each member
+//! derives a per-member key from it, and authenticates its hellos and handshake responses with that. With
+//! `--peer-secret-file`, the secret replaces the cluster key from the first handshake on.
 //!
 //! ```text
 //! this member      who calls                       is
@@ -15,19 +15,19 @@
 //!                  is not                          refused
 //! ```
 //!
-//! Being missing from a member's own list proves nothing: who was away while all others were
-//! replaced knows none of them, but they prove that they belong.
+//! A peer need not be in the local member list. A member that was down while all others were replaced knows
+//! none of them, but can still authenticate them.
 //!
-//! A member has no key while its cluster is young or while it joins. Those who have it call it at
-//! the address that the log names, and *introduce* it: they tell it its own key, with which it
-//! can call them. When the log brings the key, whoever was heard without a proof owes one.
+//! A member has no key just after bootstrap or while it joins. Members that have the key dial its listed peer
+//! URL and *introduce* it: they send it its per-member key, with which it can dial them. Once a member has
+//! applied the cluster key, every peer that it accepted without a proof must send one.
 //!
-//! That a member was removed, or started again elsewhere, is believed with a proof; without a key,
-//! only from those whom this member has called at addresses that the log names.
+//! A member acts on a report that it was removed, or started again elsewhere, only if the report is
+//! authenticated. Without a key, it trusts only peers that it has dialed at their listed URLs.
 //!
-//! What remains without TLS: whoever *reads* the traffic can repeat a greeting, and learns the key
-//! when it is drawn or a member joins (never that of a file); whoever takes over a member's address
-//! is introduced. And a member without a key can be lied to by those that it hears.
+//! Without TLS some risks remain. An eavesdropper can replay a handshake, and learns the key when it is
+//! generated or a member joins (but never a secret from a file). An attacker who takes over a member's
+//! address is introduced. A member without a key can be deceived by any peer that it accepts.
 
 use bytes::Bytes;
 use quorra_core::codec::{DecodeError, Write};
@@ -41,16 +41,16 @@ use crate::machine::ConnectionId;
 use crate::peer::frame::{self, Kind};
 use crate::peer::handshake::{Lane, Rejection, Signed};
 
-/// After so long without a key, a member hears others than those whom its log names.
+/// After this long without a key, a member also accepts peers that are not in its member list.
 const KEYLESS_TIME: Duration = Duration::from_secs(15);
 
 const OTHER_KEY: &str = "the peer has the same cluster ID, but was bootstrapped separately";
 
-/// What this member judges others by, and shows them.
+/// The cluster key, with which this member creates and verifies proofs.
 #[derive(Debug, Default)]
 pub(super) struct Keys {
     shared: Option<PeerKey>,
-    /// An operator gave it to every member: nobody needs to be introduced.
+    /// The key comes from `--peer-secret-file`, so no member needs an introduction.
     is_given: bool,
 }
 
@@ -67,21 +67,21 @@ impl Keys {
         self.shared.as_ref()
     }
 
-    /// A member's own key.
+    /// Derives a per-member key.
     pub(super) fn of(&self, member: MemberId) -> Option<PeerKey> {
         self.shared.as_ref().map(|shared| shared.of_member(member))
     }
 
-    /// Whether a member said this hello.
+    /// Whether `proof` authenticates `hello` as sent by `member`.
     pub(super) fn accept(&self, member: MemberId, hello: &[u8], proof: &Proof) -> bool {
         self.of(member).is_some_and(|key| key.accepts(&hello_parts(hello), proof))
     }
 
-    /// Whether an answer shows that it is this member's. Without a key here, or one there, it
-    /// does not.
+    /// Whether a handshake response is authenticated as sent by `member`. False if either side has no key
+    /// yet.
     ///
     /// # Errors
-    /// When it cannot be this member's.
+    /// If the proof is invalid, or is missing although a peer secret is configured.
     pub(super) fn examine<T>(
         &self,
         member: MemberId,
@@ -101,8 +101,8 @@ impl Keys {
         }
     }
 
-    /// Whether an answer shows that its sender has another cluster key. Every bootstrap draws a new
-    /// one, even if the cluster ID is the same.
+    /// Whether a response shows that its sender has another cluster key. Every bootstrap generates a new one,
+    /// even if the cluster ID is the same.
     pub(super) fn is_of_other_cluster<T>(
         &self,
         member: MemberId,
@@ -112,7 +112,7 @@ impl Keys {
         !self.is_given && self.examine(member, hello, answer).is_err()
     }
 
-    /// A rejection in the log's words.
+    /// Formats a rejection for a log line.
     pub(super) fn describe(&self, rejection: Rejection) -> String {
         match rejection {
             Rejection::Stranger if self.is_given => {
@@ -128,20 +128,19 @@ fn hello_parts(hello: &[u8]) -> [&[u8]; 2] {
 }
 
 impl Links {
-    /// The operator gave this key to every member, and to nobody else. Before the first connection.
+    /// Sets the key from `--peer-secret-file`. Must be called before the first handshake.
     pub fn give_key(&mut self, key: PeerKey) {
         assert!(self.connections.values().all(|found| found.hello.is_empty()), "nobody has spoken");
         self.keys = Keys { shared: Some(key), is_given: true };
     }
 
-    /// Whether this member knows who belongs to its cluster.
+    /// Whether this member has the cluster key, and so can authenticate peers.
     #[must_use]
     pub fn has_key(&self) -> bool {
         self.keys.are_known()
     }
 
-    /// The log has brought the key. From now on everybody owes a proof; what was heard without one
-    /// counts no more.
+    /// Sets the cluster key from the log. Existing incoming connections must now authenticate, or are closed.
     pub fn set_key(&mut self, now: Instant, key: PeerKey) {
         if self.keys.are_known() {
             return;
@@ -161,10 +160,10 @@ impl Links {
         }
     }
 
-    /// Judges what a caller has shown, if there is a key to judge it by.
+    /// Verifies the proof of an incoming connection, once both the proof and the key are available.
     ///
     /// # Errors
-    /// When it does not belong.
+    /// If the proof is invalid.
     pub(super) fn examine(&mut self, connection: ConnectionId) -> Result<(), DecodeError> {
         let Some(found) = self.connections.get_mut(&connection) else { return Ok(()) };
         let (Role::Incoming(id, _), Some(proof)) = (found.role, found.proof) else {
@@ -184,7 +183,7 @@ impl Links {
         Ok(())
     }
 
-    /// Shows whom this member has greeted that it belongs, as soon as it can.
+    /// Sends the proof for this member's hello, once, as soon as a key is available.
     pub(super) fn prove(&mut self, now: Instant, connection: ConnectionId) {
         let Some(found) = self.connections.get_mut(&connection) else { return };
         let Role::Outgoing(id, _) = found.role else { return };
@@ -198,7 +197,7 @@ impl Links {
         self.put(now, connection, |out| frame::put(out, Kind::Proof, |out| out.put_bytes(&proof)));
     }
 
-    /// Tells a member its own key that has shown none, if it was called where the log says.
+    /// Sends a peer its per-member key if its welcome had no proof, provided that it is in the member list.
     pub(super) fn introduce(&mut self, now: Instant, connection: ConnectionId) {
         let Some(found) = self.connections.get(&connection) else { return };
         let Role::Outgoing(id, Lane::Control) = found.role else { return };
@@ -212,10 +211,10 @@ impl Links {
         });
     }
 
-    /// A peer tells this member its own key.
+    /// Handles an introduction, in which a peer sends this member its per-member key.
     ///
     /// # Errors
-    /// When that is none.
+    /// If the key has the wrong length.
     pub(super) fn introduced(
         &mut self,
         now: Instant,
@@ -233,9 +232,10 @@ impl Links {
         Ok(())
     }
 
-    /// Whether nothing else is possible than to hear whoever comes. A log that does not name this
-    /// member yet is too old to tell who leads, and so is one that has brought no key for long,
-    /// or whose restored cluster is already running.
+    /// Whether this member must accept unlisted peers without authenticating them.
+    ///
+    /// That is so if it has no key and its member list may be too old to include the leader: the list lacks
+    /// this member, no key has arrived for `KEYLESS_TIME`, or its restored cluster is already running.
     pub(super) fn hears_anybody(&self, now: Instant) -> bool {
         let is_named = self.membership.members.contains_key(&self.me);
         let is_late = self.began.is_some_and(|began| began + KEYLESS_TIME <= now);

@@ -1,4 +1,4 @@
-//! One connection between members: what waits on it, and when it is given up.
+//! The buffers and timeouts of one peer connection.
 
 use bytes::{Bytes, BytesMut};
 use quorra_core::format::Level;
@@ -11,17 +11,17 @@ use super::super::handshake::Lane;
 use super::announcements::Announced;
 use super::backlog::Backlog;
 
-/// How long a caller may take to show who it is, however much it says meanwhile.
+/// The time within which a caller must authenticate. Traffic does not extend it.
 pub(super) const GREETING_TIME: Duration = Duration::from_secs(4);
-/// A connection that has nothing to say pings this often.
+/// The ping interval of an idle outgoing connection.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
-/// A connection on which nothing is heard, or nothing taken, for so long is given up.
+/// The read and write timeout.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
-/// The same for output that may fill a system's buffer: over a slow link it takes seconds until
-/// there is room again, and what waits must not be sent all over for that.
+/// The write timeout of the entries lane. On a slow link a full socket buffer takes seconds to drain, and a
+/// timeout would cause all queued entries to be retransmitted.
 const STALL_MAX: Duration = Duration::from_secs(20);
 
-/// A connection's bytes on their way, and its clocks.
+/// A connection's buffers, timers and handshake state.
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) role: Role,
@@ -33,26 +33,27 @@ pub(super) struct Connection {
     pub(super) heard: Instant,
     /// When something was queued last.
     pub(super) spoke: Instant,
-    /// When output was taken last, or began to wait.
+    /// When output was last written, or became non-empty.
     pub(super) taken: Instant,
-    /// Outgoing, and welcome: pings keep it alive.
+    /// The connection is outgoing and its handshake has succeeded. Pings keep it alive.
     pub(super) open: bool,
     /// Incoming: the protocol version that it was opened with.
     pub(super) version: Level,
-    /// What its opener said first; proofs are about it.
+    /// The encoded hello, over which proofs are computed.
     pub(super) hello: Bytes,
-    /// Outgoing: the newest start of the peer that had called when the hello was sent.
+    /// Outgoing: the peer's newest incarnation that had dialed this member when the hello was sent.
     pub(super) newest_caller: Option<Incarnation>,
-    /// What its opener has shown, whether or not there is a key to judge it by.
+    /// The opener's proof. It is kept even if there is no key to verify it with yet.
     pub(super) proof: Option<Proof>,
-    /// The other side has shown that it belongs to the cluster, as far as can be judged here.
+    /// Incoming: the peer's proof is verified. Outgoing: the welcome had a proof, which was verified if a key
+    /// was available.
     pub(super) proven: bool,
     /// The caller has shown a valid peer certificate.
     pub(super) is_certified: bool,
     pub(super) announced: Announced,
-    /// What the other side holds, as it has said last on this connection.
+    /// The last standing that the peer has sent on this connection.
     pub(super) standing: Option<Standing>,
-    /// When a caller must have shown who it is.
+    /// The deadline for the caller to authenticate.
     pub(super) shows_by: Option<Instant>,
 }
 
@@ -63,7 +64,7 @@ pub(super) enum Role {
     Stranger,
     /// Accepted; the hello comes next.
     Caller,
-    /// It has said who it is; the proof comes next.
+    /// The hello has arrived; the proof comes next.
     Claimant,
     Incoming(MemberId, Lane),
     Outgoing(MemberId, Lane),
@@ -71,7 +72,7 @@ pub(super) enum Role {
     Ending,
 }
 
-/// What time asks of a connection.
+/// The action for an expired timer.
 pub(super) enum Due {
     Ping,
     GiveUp(&'static str),
@@ -108,7 +109,8 @@ impl Connection {
         }
     }
 
-    /// Only a listener expects to hear, and only who has something to say can stall.
+    /// Checks the timers. The read timeout applies only to accepted connections, and the write timeout only
+    /// while output is queued.
     pub(super) fn due(&self, now: Instant) -> Option<Due> {
         if !self.output.is_empty() && self.taken + self.stall_max() <= now {
             return Some(Due::GiveUp("write timed out"));

@@ -1,4 +1,4 @@
-//! Tells a peer whose process has ended from one whose link is only slow.
+//! Distinguishes a peer whose process has exited from one whose link is only slow.
 //!
 //! When a peer closes the control connection, it is dialed again at once. It has exited if that is refused,
 //! and its own connections have closed too. The latter rules out a restart of a proxy in front of it.
@@ -12,7 +12,7 @@ use super::channel::{Connection, Role};
 use crate::machine::ConnectionId;
 use crate::peer::handshake::Lane;
 
-/// A probe takes no longer, and the next one begins no sooner.
+/// The maximum duration of a probe, and the minimum interval between probes.
 const PROBE_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]

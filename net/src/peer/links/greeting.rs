@@ -1,5 +1,5 @@
-//! How connections begin: who calls is checked and welcomed, or refused with a reason that stands in
-//! both logs. Who may be heard at all is told in `belonging`.
+//! The handshake: a caller is accepted, or refused with a reason that both members log. The authentication
+//! rules are in `belonging`.
 
 use bytes::Bytes;
 use quorra_core::codec::DecodeError;
@@ -42,7 +42,7 @@ impl Links {
         });
     }
 
-    /// Time is up for a connection. Who has named itself and no more is told why.
+    /// Closes a connection that has timed out. A caller that has sent a hello but no proof gets a rejection.
     pub(super) fn give_up(&mut self, now: Instant, connection: ConnectionId, reason: &str) {
         let role = self.connections.get(&connection).map(|found| found.role);
         if role != Some(Role::Claimant) {
@@ -54,7 +54,7 @@ impl Links {
         self.refuse(now, connection, Rejection::Stranger);
     }
 
-    /// A caller says who it is. With a key here, it has yet to prove that.
+    /// Handles a hello. If this member has a key, the caller is accepted only after its proof.
     pub(super) fn greet(
         &mut self,
         now: Instant,
@@ -81,7 +81,7 @@ impl Links {
         Ok(())
     }
 
-    /// A caller shows that its hello is true.
+    /// Handles the proof that authenticates a caller's hello.
     pub(super) fn on_proof(
         &mut self,
         now: Instant,
@@ -105,7 +105,7 @@ impl Links {
         Ok(())
     }
 
-    /// Whether a caller may come.
+    /// Checks a caller's IDs, incarnation and history.
     fn judge(
         &self,
         now: Instant,
@@ -193,7 +193,7 @@ impl Links {
         let id = hello.from;
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.heard = Some(hello.incarnation);
-        // Who calls can be called: no need to wait for the next attempt.
+        // The peer is evidently running, so skip the backoff.
         for outgoing in peer.outgoing.values_mut() {
             if matches!(outgoing.state, Attempt::Waiting(_)) {
                 outgoing.state = Attempt::Waiting(now);
@@ -213,7 +213,8 @@ impl Links {
         peer.version = found.version;
         if found.proven {
             peer.newest = peer.newest.max(Some(hello.incarnation));
-            // A lie about it would make this member take its own disk for damaged.
+            // Only from an authenticated peer: a forged position would make this member conclude that it has
+            // lost entries.
             peer.acknowledged = peer.acknowledged.max(hello.mark());
         }
         peer.incoming.insert(hello.lane, connection);
@@ -237,13 +238,13 @@ impl Links {
         found.open = true;
         found.proven = welcome.has_proof();
         let newest_caller = found.newest_caller;
-        // The mark of a host that a restore missed is about another history.
+        // If a restore missed the peer, the acknowledged position belongs to another history.
         let may_be_missed = self.may_be_missed(id);
         let Some(peer) = self.peers.get_mut(&id) else { return Ok(()) };
         peer.foreign = None;
         if is_proven {
             peer.seen = peer.seen.max(Some(welcome.value.incarnation));
-            // A start that has called since the hello may have replaced the one that responded.
+            // An incarnation that has dialed since the hello may have replaced the one that responded.
             peer.copies = peer.copies.max(newest_caller);
         }
         if !may_be_missed && (is_proven || (!self.keys.are_known() && !peer.newcomer)) {
@@ -258,8 +259,8 @@ impl Links {
         Ok(())
     }
 
-    /// What would end this member is believed only of whoever shows that it belongs; without a key,
-    /// of whom the log names.
+    /// Handles a rejection. One that would stop this member must be authenticated or, if this member has no
+    /// key, come from a listed peer.
     pub(super) fn refused(
         &mut self,
         now: Instant,
@@ -283,7 +284,7 @@ impl Links {
         };
         let refusal = answer.value;
         if let Rejection::History(theirs) = refusal {
-            // Without a given key the peer can prove nothing, and its address has to vouch for it.
+            // Without a peer secret the two histories share no key, so a listed address is trusted instead.
             if is_believed || !(peer.newcomer || self.keys.is_given()) {
                 self.on_other_history(now, id, theirs);
                 if announced == Announced::Nothing {

@@ -23,7 +23,7 @@ use crate::machine::ConnectionId;
 use crate::peer::handshake::Rejection;
 
 impl Links {
-    /// Sets what this member holds. Peers that turn out to have another history are disconnected.
+    /// Sets this member's standing. Peers that turn out to have another history are disconnected.
     pub fn set_standing(&mut self, now: Instant, mut standing: Standing) {
         if let (Stage::Initial { confirmed, .. }, Stage::Initial { confirmed: before, .. }) =
             (&mut standing.stage, self.standing.stage)
@@ -41,7 +41,7 @@ impl Links {
         self.disconnect_foreign(now);
     }
 
-    /// Says what the log begins with that an earlier start has received.
+    /// Sets the foundation of the log that this member received before it restarted.
     pub(crate) fn set_received_foundation(&mut self, received: Option<Foundation>) {
         let stage = |foundation| Stage::Initial { foundation, proposed: None, confirmed: None };
         self.log_source = received.map(|it| Standing::new(stage(it), 0, 0));
@@ -153,7 +153,7 @@ impl Links {
             .then(|| Rejection::Version(self.versions.in_use.max(Level::Three).number().into()))
     }
 
-    /// A peer has refused a connection because it holds this.
+    /// Handles a peer's rejection for a history mismatch. `theirs` is the peer's standing.
     pub(super) fn on_other_history(&mut self, now: Instant, id: MemberId, theirs: Standing) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.foreign = Some(theirs);

@@ -1,11 +1,10 @@
-//! Members that are not known here (yet).
+//! Peers that are not in the local member list yet.
 //!
-//! A member that joins a running cluster, or was away while the cluster changed, does not know who
-//! leads it: that is in the log which only the leader can bring. So whoever may be heard (see
-//! `belonging`), and was not removed as far as is known here, is called back where it says it is
-//! reached: a *newcomer*, until the log names it or it goes.
-//! Raft needs no more: votes and entries are judged by terms and logs, not by their senders. Only
-//! members count in quorums, and a leader takes commands from members only.
+//! A member that joins, or was down during membership changes, may not know the leader: only the leader can
+//! send it the entries that add the leader. So a caller that `belonging` accepts, and that is not known to be
+//! removed, is dialed back at the URLs in its hello. It is a *newcomer* until it is listed or disconnects.
+//! This is safe because Raft checks votes and entries by term and log, not by sender. Only members count
+//! toward a quorum, and a leader accepts commands only from members.
 
 use std::collections::BTreeMap;
 
@@ -19,9 +18,9 @@ use super::{Links, Peer};
 use crate::machine::Level;
 use crate::peer::handshake::{Hello, Lane, Rejection};
 
-/// Members that the log does not name (yet).
+/// The limit on peers that are not in the member list.
 pub(super) const NEWCOMERS_MAX: usize = 16;
-/// What a hello may tell of its sender's URLs; the rest is left out.
+/// The limit on the total length of the URLs in a hello. Further URLs are omitted.
 const HELLO_URL_BYTES_MAX: usize = 32 << 10;
 
 impl Peer {
@@ -49,8 +48,8 @@ impl Peer {
 }
 
 impl Links {
-    /// Whether a caller whom the log does not name (yet) may come: if it can be called back, there
-    /// is room, and no later start of it was heard.
+    /// Accepts an unlisted caller if it has sent URLs, the limit on newcomers allows it, and no later
+    /// incarnation of it is known.
     pub(super) fn check_newcomer(
         &self,
         hello: &Hello,
@@ -66,7 +65,7 @@ impl Links {
         }
     }
 
-    /// Takes in a caller who may come, unless the log names it anyway.
+    /// Records the URLs of an accepted caller, and registers it as a newcomer if it is not listed.
     pub(super) fn take_in(&mut self, now: Instant, hello: &Hello) {
         if self.membership.members.contains_key(&hello.from) {
             // A member that starts late knows only the first addresses, and its leader may have moved.
@@ -89,7 +88,7 @@ impl Links {
         peer.urls.clone_from(&hello.urls);
     }
 
-    /// Where the others reach this member, as far as its log tells and a hello has room.
+    /// This member's peer URLs from the member list, as many as fit in a hello.
     pub(super) fn own_urls(&self) -> Vec<String> {
         let urls = self.membership.members.get(&self.me).map_or(&[][..], |own| &own.peer_urls);
         let mut bytes = 0;

@@ -1,4 +1,4 @@
-//! What the links want from their host.
+//! The output of `Links` to the host.
 
 use quorra_core::history::Standing;
 use quorra_core::identity::MemberId;
@@ -8,53 +8,53 @@ use quorra_core::replica::Message;
 use crate::machine::{ConnectionId, Level, LogEvent};
 use crate::statistics::Vitals;
 
-/// What the links want done.
+/// An action for the host to perform, or an event for it to handle.
 #[derive(Debug)]
 pub enum Order {
     /// Open a connection to this URL.
     Connect(ConnectionId, String),
-    /// Close it; unless at once, its output is written first.
+    /// Close a connection. Its output is flushed first, unless `at_once` is set.
     Close {
-        /// Which.
+        /// The connection to close.
         connection: ConnectionId,
         /// Whether what is left of the output is dropped.
         at_once: bool,
     },
-    /// A peer is there, in both directions.
+    /// A peer is connected in both directions.
     Up {
-        /// Who.
+        /// The peer's ID.
         peer: MemberId,
         /// The highest entry that this member ever acknowledged to it.
         acknowledged: Position,
     },
-    /// It is gone.
+    /// The peer is disconnected.
     Down(MemberId),
-    /// It sent something that this member cannot read, and the connection was closed.
+    /// The peer sent something that this member cannot decode, and the connection was closed.
     Unreadable(MemberId),
-    /// At its address runs a member with the same IDs, of a cluster that was bootstrapped separately.
+    /// The member at the peer's address has the same IDs, but its cluster was bootstrapped separately.
     OtherCluster(MemberId),
-    /// It refuses this member because the two have different histories.
+    /// The peer refuses this member because the two have different histories.
     OtherHistory {
-        /// Who.
+        /// The peer's ID.
         peer: MemberId,
-        /// What this member holds.
+        /// This member's standing.
         ours: Standing,
-        /// What the peer holds.
+        /// The peer's standing.
         theirs: Standing,
     },
-    /// It says this.
+    /// A message from the peer.
     Message(MemberId, Message),
-    /// It says this of itself.
+    /// The peer's statistics.
     Vitals(MemberId, Box<Vitals>),
-    /// This member of the cluster says that this one was removed.
+    /// The peer reports that the local member was removed from the cluster.
     Removed(MemberId),
-    /// A member of this cluster has heard a later start of this member.
+    /// A peer has seen a later incarnation of this member.
     Superseded,
-    /// A line for the log about somebody who may come as often as he likes; lines about the same
+    /// A log line that a remote party can trigger at will, so it is rate-limited. Lines with the same topic
     /// are counted together.
     Complain(&'static str, String),
     /// A line for the log.
     Log(Level, String),
-    /// The same with fields.
+    /// A log line with structured fields.
     Event(LogEvent),
 }

@@ -1,4 +1,4 @@
-//! Members wired together by hand: bytes are carried, time is told.
+//! Tests of `Links` over an in-memory network with a manual clock.
 
 mod histories;
 mod strangers;
@@ -22,11 +22,11 @@ struct World {
     /// Each connection by its two ends.
     wires: BTreeMap<(MemberId, ConnectionId), (MemberId, ConnectionId)>,
     accepted: u64,
-    /// Members that nobody reaches and that reach nobody; their connections stay open.
+    /// Partitioned members. Their connections stay open.
     silent: BTreeSet<MemberId>,
     /// What a connection carries in a turn.
     width: usize,
-    /// What members know of their cluster when they start.
+    /// The cluster key that members start with.
     key: Option<PeerKey>,
     seen: Vec<String>,
 }
@@ -79,7 +79,7 @@ impl World {
         self.links.insert(MemberId(id), links);
     }
 
-    /// The process is gone; nobody is told.
+    /// Stops a member without closing its connections.
     fn crash(&mut self, id: u64) {
         self.links.remove(&MemberId(id));
     }
@@ -250,7 +250,7 @@ fn a_heartbeat_overtakes_a_full_window_of_entries() {
     assert_eq!(world.take_seen(), ["2 hears entries"; 16], "and nothing of them is lost");
 }
 
-/// Nobody would send entries again that were lost with their connection while the other one lives.
+/// If only the entries lane breaks, Raft must be notified, or the lost entries are never retransmitted.
 #[test]
 fn a_lost_connection_for_entries_is_told_and_mended() {
     let mut world = World::new(&[1, 2]);

@@ -1,8 +1,8 @@
-//! Who is heard, and who is not.
+//! Tests of peer authentication.
 
 use super::*;
 
-/// A hello as a stranger makes it up who knows what the port tells everybody.
+/// A hello forged from the information that the peer port serves without authentication.
 fn forged(from: u64, incarnation: u64) -> BytesMut {
     let hello = Hello {
         cluster: ClusterId(7),
@@ -20,7 +20,7 @@ fn forged(from: u64, incarnation: u64) -> BytesMut {
 }
 
 impl World {
-    /// Somebody says this to a member, and stays; his connection.
+    /// Sends these bytes to a member on a new connection, which stays open and is returned.
     fn say(&mut self, to: u64, bytes: &[u8]) -> ConnectionId {
         let (now, connection) = (self.now, ConnectionId(1_000_000 + self.accepted * 2));
         self.accepted += 1;
@@ -30,8 +30,8 @@ impl World {
     }
 }
 
-/// One greeting in a member's name, with the latest start there is, stopped that member: it was
-/// told that it had been superseded. One heartbeat behind such a greeting ended all elections.
+/// A forged hello with the highest incarnation must not stop the real member as superseded, and a heartbeat
+/// after it must not reach Raft.
 #[test]
 fn what_a_stranger_says_changes_nothing() {
     let mut world = World::new(&[1, 2]);
@@ -59,8 +59,7 @@ fn what_a_stranger_says_changes_nothing() {
     assert!(seen.contains(&"1 up 2 1".to_owned()), "its next start is heard: {seen:?}");
 }
 
-/// A stranger named an address of its own, was called back there, and told the caller that it had
-/// been removed from the cluster.
+/// An unauthenticated peer must not be able to get dialed back and then report that the member was removed.
 #[test]
 fn only_members_are_believed_that_a_member_was_removed() {
     for (key, peer, is_believed) in [(true, 2, false), (false, 66, false), (false, 2, true)] {
@@ -93,7 +92,7 @@ fn only_members_are_believed_that_a_member_was_removed() {
     }
 }
 
-/// While the log brings the key, now to one and then to another, nobody loses a connection.
+/// Members apply the cluster key at different times, and no connection is lost meanwhile.
 #[test]
 fn a_young_cluster_comes_to_its_key_unnoticed() {
     let mut world = World::new(&[]);
@@ -111,8 +110,7 @@ fn a_young_cluster_comes_to_its_key_unnoticed() {
     assert!(matches!(&seen[..], [line] if line.contains("is not in the member list")), "{seen:?}");
 }
 
-/// It knows none of those who are there now. Without a key it waits first whether somebody comes
-/// whom it knows.
+/// The member knows none of the current members. Without a key, it first waits for a listed peer.
 #[test]
 fn a_member_that_was_away_while_all_others_were_replaced_is_found() {
     for (key, seconds) in [(Some(PeerKey::of_text(b"drawn")), 2), (None, 30)] {
