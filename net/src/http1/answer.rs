@@ -1,4 +1,4 @@
-//! The answer that is due, or under way.
+//! The state of the current response.
 
 use super::write::Delimiter;
 use crate::http::{Body, LazyBody};
@@ -15,23 +15,23 @@ pub(super) struct Answering {
     pub(super) content: Content,
 }
 
-/// What is sent of an answer.
+/// The source of a response's body.
 #[derive(Debug)]
 pub(super) enum Content {
-    /// It has not begun; its request holds so many bytes.
+    /// The response has not started. Holds the request's size.
     Due(usize),
-    /// A lazy body; with its chunks if it has.
+    /// A body that is encoded as the output drains.
     Lazy(Box<dyn LazyBody>, Delimiter),
-    /// Comes by [`Protocol::data`](crate::http::Protocol::data).
+    /// Pushed through [`Protocol::data`](crate::http::Protocol::data).
     Stream(Delimiter),
-    /// The same, when there is room: [`Protocol::next_pull`](crate::http::Protocol::next_pull).
+    /// Pulled when the output has room: see [`Protocol::next_pull`](crate::http::Protocol::next_pull).
     Pulled(Delimiter),
-    /// The same, but it has nothing to say now.
+    /// A pulled body whose producer has no data at the moment.
     Asleep(Delimiter),
 }
 
 impl Content {
-    /// How a body ends that comes piece by piece.
+    /// The framing of a pushed or pulled body.
     pub(super) fn delimiter(&self) -> Option<Delimiter> {
         match self {
             Self::Stream(delimiter) | Self::Pulled(delimiter) | Self::Asleep(delimiter) => {
@@ -43,7 +43,7 @@ impl Content {
 }
 
 impl Answering {
-    /// How the end of a body is told, by what is known of it.
+    /// Chooses a body's framing. Disables keep-alive if only closing the connection can end the body.
     pub(super) fn delimiter(&mut self, status: u16, body: &Body) -> Delimiter {
         let known = match body {
             Body::Full(bytes) => u64::try_from(bytes.len()).ok(),
@@ -63,7 +63,7 @@ impl Answering {
         }
     }
 
-    /// What the field `Connection` says, if it is needed.
+    /// The value of the `Connection` header, if one is needed.
     pub(super) fn connection(&self) -> Option<&'static str> {
         match (self.old, self.keep_alive) {
             (false, false) => Some("close"),

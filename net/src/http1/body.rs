@@ -1,7 +1,7 @@
 //! A request's body: taken off the input as it arrives, chunked or not.
 //!
-//! The invariant: what is kept never exceeds the limit given, whatever lengths the peer announces.
-//! A body without a limit is handed on as it comes ([`Body::take_bytes`]).
+//! The buffer never exceeds the given limit, whatever lengths the peer declares. The caller drains a body
+//! without a limit as it arrives ([`Body::take_bytes`]).
 
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::panic, clippy::as_conversions))]
 
@@ -9,12 +9,12 @@ use bytes::{Buf, BytesMut};
 
 use super::head::{BadRequest, Framing};
 
-/// The longest line that announces a chunk, extensions included.
+/// The longest chunk-size line, including extensions.
 const CHUNK_LINE_BYTES_MAX: usize = 1_024;
-/// All trailer fields together; they are not used.
+/// The limit on the total size of the trailers, which are discarded.
 const TRAILER_BYTES_MAX: usize = 8_192;
 
-/// What has come of a body so far.
+/// An incremental body decoder.
 #[derive(Debug)]
 pub(super) struct Body {
     bytes: BytesMut,
@@ -24,20 +24,20 @@ pub(super) struct Body {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Expected {
-    /// So many bytes are missing, and then it is over.
+    /// The remaining bytes of a body with a `Content-Length`.
     Length(u64),
-    /// A chunk's announcement comes next.
+    /// A chunk-size line.
     ChunkSize,
-    /// So many bytes of a chunk are missing.
+    /// The remaining bytes of a chunk.
     Chunk(u64),
-    /// The line end behind a chunk.
+    /// The CRLF after a chunk.
     ChunkEnd,
-    /// Trailer lines, so many bytes of them until now.
+    /// Trailer lines. Holds their size so far.
     Trailer(usize),
     Complete,
 }
 
-/// How far a body is.
+/// The result of decoding the available input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
     /// More must come.
@@ -53,7 +53,7 @@ impl Body {
         Self { limit: Some(limit), ..Self::unbounded(framing) }
     }
 
-    /// One whose bytes are taken as they come.
+    /// A body without a size limit, which the caller drains as it arrives.
     pub(super) fn unbounded(framing: Framing) -> Self {
         let state = match framing {
             Framing::Length(0) => Expected::Complete,
@@ -63,7 +63,7 @@ impl Body {
         Self { bytes: BytesMut::new(), state, limit: None }
     }
 
-    /// How much has come and was not taken.
+    /// The number of buffered bytes.
     pub(super) fn len(&self) -> usize {
         self.bytes.len()
     }
@@ -72,7 +72,7 @@ impl Body {
         self.bytes
     }
 
-    /// What has come since the last call.
+    /// Takes the bytes decoded since the last call.
     pub(super) fn take_bytes(&mut self) -> BytesMut {
         self.bytes.split()
     }
@@ -165,8 +165,8 @@ impl Body {
     }
 }
 
-/// Takes a line of at most `longest` bytes, its CRLF included, off the input and returns it
-/// without; none while it has not ended.
+/// Consumes a line of at most `longest` bytes including its CRLF, and returns it without the CRLF. `None`
+/// while the line is incomplete.
 fn line(input: &mut BytesMut, longest: usize) -> Result<Option<BytesMut>, BadRequest> {
     let Some(newline) = input.iter().take(longest).position(|byte| *byte == b'\n') else {
         let too_long = input.len() >= longest;

@@ -1,11 +1,10 @@
-//! HTTP/1.1, the client's side: requests out, answers in; bytes both.
+//! The client side of HTTP/1.1, without I/O.
 //!
-//! The one idea: a connection carries one request at a time, and its answer is handed on as it
-//! comes: head, pieces, end. Only an unfinished head or line is kept, so an answer of any size
-//! costs no more than what was received at once.
+//! A connection carries one request at a time, and streams the response as events: head, data, end. Only an
+//! incomplete head or line is buffered, so memory use does not depend on the response's size.
 //!
-//! Bytes whose meaning is in doubt end the connection (RFC 9112, 6.3), as on the server's side:
-//! who guessed where an answer ends could give one client the answer to another one's request.
+//! Ambiguous framing closes the connection (RFC 9112, 6.3), as on the server side. A proxy that guessed where
+//! a response ends could send one client the response to another client's request.
 
 use std::fmt;
 
@@ -17,34 +16,34 @@ use super::write;
 pub use super::write::Question;
 use crate::http::{Headers, Method};
 
-/// The largest head of an answer, informational ones in front of it included.
+/// The size limit of a response's head, including any 1xx responses before it.
 pub const HEAD_BYTES_MAX: usize = 64 << 10;
-/// The most fields of an answer.
+/// The limit on a response's header fields.
 const FIELDS_MAX: usize = 128;
 
-/// An answer's head.
+/// A response's status and headers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Head {
     /// The status code; never an informational one.
     pub status: u16,
     /// All fields, as they came.
     pub headers: Headers,
-    /// What the body's length is said to be; for HEAD it would have been.
+    /// The `Content-Length`. For a HEAD request, no body follows.
     pub length: Option<u64>,
 }
 
-/// What came in.
+/// A part of a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// An answer begins.
+    /// The start of a response.
     Head(Head),
     /// More of its body; never empty.
     Data(Bytes),
-    /// It is over.
+    /// The response is complete.
     End,
 }
 
-/// What came is not an answer, or not of this request: the connection is of no more use.
+/// The input is not a valid response to the current request, so the connection must be closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed(pub &'static str);
 
@@ -69,7 +68,7 @@ pub struct Connection {
     input: BytesMut,
     /// How much of the input was searched for the end of a head.
     scanned: usize,
-    /// Bytes of informational heads before the one that is due.
+    /// The total size of the 1xx responses to the current request.
     informational: usize,
     output: BytesMut,
     /// Whether the present answer leaves the connection open.
@@ -78,11 +77,11 @@ pub struct Connection {
 
 #[derive(Debug)]
 enum Awaited {
-    /// No answer is due.
+    /// No request is outstanding.
     Idle,
-    /// An answer's head is due; whether the request was HEAD.
+    /// Waiting for a response's head. True if the request was HEAD.
     Head(bool),
-    /// Inside a body that tells its end.
+    /// Inside a body that has a length or is chunked.
     Body(Body),
     /// Inside a body that ends with the connection.
     Rest,
@@ -115,29 +114,29 @@ impl Connection {
         }
     }
 
-    /// Asks. Only while [`Self::is_idle`].
+    /// Sends a request. Allowed only while [`Self::is_idle`].
     pub fn ask(&mut self, question: Question<'_>) {
         self.expect_answer(*question.method == Method::Head);
         write::put_question(&mut self.output, question);
     }
 
-    /// The same for whoever writes the request by itself; `head_only` if no body follows, whatever
-    /// the answer's fields say.
+    /// Expects the response to a request that the caller writes itself. With `head_only`, no body is read,
+    /// whatever the headers say.
     pub fn expect_answer(&mut self, head_only: bool) {
         assert!(self.is_idle(), "a connection carries one request at a time");
         self.informational = 0;
         self.state = Awaited::Head(head_only);
     }
 
-    /// Bytes came in; [`Self::next_event`] is called until there is none.
+    /// Buffers input. The caller then calls [`Self::next_event`] until it returns `None`.
     pub fn receive(&mut self, bytes: &[u8]) {
         self.input.extend_from_slice(bytes);
     }
 
-    /// The next thing that came in.
+    /// Parses the next part of the response.
     ///
     /// # Errors
-    /// The connection is to be closed.
+    /// If the input is malformed. The connection must then be closed.
     pub fn next_event(&mut self) -> Result<Option<Event>, Malformed> {
         match std::mem::replace(&mut self.state, Awaited::Idle) {
             Awaited::Idle if self.input.is_empty() => Ok(None),
@@ -152,10 +151,10 @@ impl Connection {
         }
     }
 
-    /// The other side sends no more: the end of an answer, or of a connection that owes none.
+    /// Handles the end of input, which completes a body that ends with the connection.
     ///
     /// # Errors
-    /// An answer is cut off.
+    /// If a response is missing or truncated.
     pub fn ended(&mut self) -> Result<Option<Event>, Malformed> {
         self.keep_alive = false;
         match self.state {
@@ -173,13 +172,13 @@ impl Connection {
         &mut self.output
     }
 
-    /// Whether no answer is due.
+    /// Whether no request is outstanding.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         matches!(self.state, Awaited::Idle)
     }
 
-    /// Whether nothing of an answer that is due has come yet.
+    /// Whether a request is outstanding and no byte of its response has arrived.
     #[must_use]
     pub fn is_unanswered(&self) -> bool {
         matches!(self.state, Awaited::Head(_)) && self.input.is_empty() && self.informational == 0
@@ -193,7 +192,7 @@ impl Connection {
 
     fn next_head(&mut self, head_only: bool) -> Result<Option<Event>, Malformed> {
         loop {
-            // Another protocol's greeting has no empty line to wait for.
+            // Fail early: another protocol may never send the empty line that ends a head.
             if self.input.iter().zip(b"HTTP/1.").any(|(found, expected)| found != expected) {
                 return Err(Malformed("the response is not HTTP/1"));
             }
@@ -270,7 +269,7 @@ impl Connection {
     }
 }
 
-/// What the fields of an answer say that concern the connection.
+/// The response headers that determine framing and keep-alive.
 struct Meaning {
     keep_alive: bool,
     length: Option<u64>,

@@ -4,7 +4,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use quorra_core::time::WallTime;
 
-/// The text of the newest second asked for.
+/// Caches the formatted date of the last second requested.
 #[derive(Debug, Default)]
 pub(super) struct Date {
     second: Option<i64>,

@@ -1,4 +1,4 @@
-//! A request's head: found, parsed, and refused where its meaning is in doubt.
+//! Finds and parses a request's head (its request line and headers), and refuses ambiguous ones.
 //!
 //! Two servers that read one byte sequence differently can be played against each other (request
 //! smuggling), so framing is strict: lines end in CRLF, fields are not folded, and a body has one
@@ -17,7 +17,7 @@ const FIELDS_USUAL: usize = 48;
 /// The most fields of one head.
 const FIELDS_MAX: usize = 4_096;
 
-/// Why a request is not served, as a status and Go's few words behind it.
+/// Why a request is refused: a status, and the detail that follows it in Go's error format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct BadRequest {
     pub(super) status: u16,
@@ -36,7 +36,7 @@ impl BadRequest {
 /// How a request's body is delimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Framing {
-    /// So many bytes; zero is no body.
+    /// A fixed length. Zero means no body.
     Length(u64),
     /// In chunks (RFC 9112, 7.1).
     Chunked,
@@ -56,8 +56,8 @@ pub(super) struct Head {
     pub(super) expects_continue: bool,
 }
 
-/// Looks for the empty line that ends a head. `scanned` says how much was looked at before, and is
-/// moved on; it always stands at the start of a line or inside the last, unended one.
+/// Searches for the empty line that ends a head. `scanned` records how far earlier calls have searched, and
+/// is reset when the end is found.
 ///
 /// Returns the head's length with the empty line, if it is there.
 pub(super) fn find_end(input: &[u8], scanned: &mut usize) -> Result<Option<usize>, BadRequest> {
@@ -98,9 +98,10 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Head, BadRequest> {
     }
 }
 
-/// The head with what is not ASCII in its target as percent escapes, which mean the same. Clients
-/// send names as they are, Latin-1 as well (node-etcd), and Go's server takes every byte, but
-/// httparse only UTF-8. None if there is nothing to escape.
+/// Percent-encodes the non-ASCII bytes of the request target. `None` if there are none.
+///
+/// Clients send keys unescaped, even in Latin-1 (node-etcd). Go's server accepts any such byte, but
+/// `httparse` accepts only UTF-8.
 fn with_escaped_target(bytes: &[u8]) -> Option<Vec<u8>> {
     let (line, fields) = bytes.split_at_checked(memchr::memchr(b'\n', bytes)?)?;
     let (method, target) = line.split_at_checked(memchr::memchr(b' ', line)?)?;
@@ -199,7 +200,7 @@ impl<'a> Target<'a> {
     }
 }
 
-/// What the fields say that concern the connection.
+/// The request headers that the connection itself acts on.
 struct Meaning {
     old: bool,
     keep_alive: bool,
@@ -220,7 +221,7 @@ impl Meaning {
             chunked: false,
         };
         for field in fields {
-            // Few names have one of these lengths: most fields cost one comparison.
+            // These are the lengths of the names that `read` handles, so most fields cost one comparison.
             match field.name.len() {
                 4 | 6 | 10 | 14 | 17 => meaning.read(field)?,
                 _ => {}
@@ -243,7 +244,7 @@ impl Meaning {
         } else if is("connection") {
             self.read_connection(field.value);
         } else if is("expect") {
-            // Clients that want no such thing say so by expecting nothing.
+            // Some clients disable `100-continue` by sending an empty `Expect` header.
             if field.value.is_empty() {
                 return Ok(());
             }
@@ -296,7 +297,7 @@ impl Meaning {
     }
 }
 
-/// A body's length as a field tells it: decimal digits and nothing else.
+/// Parses a `Content-Length`, which must consist of decimal digits only.
 pub(super) fn length(value: &[u8]) -> Result<u64, BadRequest> {
     let digits = !value.is_empty() && value.iter().all(u8::is_ascii_digit);
     let text = std::str::from_utf8(value).ok().filter(|_| digits);

@@ -1,10 +1,9 @@
-//! HTTP/1.1, the server's side: bytes in, requests out; answers in, bytes out. The client's side
-//! is in [`client`].
+//! The server side of HTTP/1.1, without I/O. The client side is in [`client`].
 //!
-//! The one idea: a connection serves one request at a time. Pipelined requests wait, as bytes, in a
-//! bounded input until the one before is answered, so answers are in order by construction.
+//! A connection serves one request at a time. Pipelined requests stay unparsed in a bounded input buffer
+//! until the previous response is complete, so responses are always in order.
 //!
-//! Bytes whose meaning is in doubt are refused and the connection closes: see `head`.
+//! A request with ambiguous framing is refused, and the connection is closed: see `head`.
 
 mod answer;
 mod body;
@@ -27,7 +26,7 @@ use crate::api::front::Sites;
 use crate::http::{Body, Event, Limits, Method, Protocol, Request, Response, StreamId, give_back};
 use crate::websocket;
 
-/// Input that may wait behind a request that is being answered.
+/// The limit on pipelined input that is buffered while a request is being served.
 const INPUT_BYTES_MAX: usize = 64 << 10;
 /// A lazy body is filled in pieces of about this size, while less than one waits in the output.
 const PIECE_BYTES: usize = 64 << 10;
@@ -37,8 +36,8 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 const BODY_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// How long a body may take in all.
 const BODY_TIMEOUT: Duration = Duration::from_secs(300);
-/// How long a refused client's input is still taken (and dropped): closing with unread input would
-/// reset the connection and might destroy the answer on its way.
+/// How long input is still read and discarded after a refusal. Closing with unread input would reset the
+/// connection, and the client might lose the response.
 const LINGER: Duration = Duration::from_millis(500);
 
 /// The server's side of one connection.
@@ -46,26 +45,26 @@ const LINGER: Duration = Duration::from_millis(500);
 pub struct Connection {
     limits: Limits,
     secure: bool,
-    /// Who may open a WebSocket. None allows all.
+    /// The origins that may open a WebSocket. None allows all.
     sites: Option<Arc<Sites>>,
     input: BytesMut,
     /// How much of the input was searched for the end of a head.
     scanned: usize,
-    /// All that has come was looked at, and makes no request yet.
+    /// All input has been parsed, and contains no complete request yet.
     is_exhausted: bool,
     output: BytesMut,
     /// The bytes that an announced chunk still lacks.
     chunk_remaining: usize,
     state: RequestPhase,
     streams: u32,
-    /// By when the client must have gone on.
+    /// The deadline for the client's input, or the end of lingering.
     deadline: Option<Instant>,
     /// No request follows the present one.
     closing: bool,
-    /// The client will send no more: the requests that are whole are still answered.
+    /// The client has half-closed the connection. Its complete requests still get responses.
     ended: bool,
     date: Date,
-    /// The client is read no further when so much is held of a request.
+    /// The memory budget. Reading pauses while an incomplete request exceeds it.
     room: usize,
 }
 
@@ -75,13 +74,13 @@ enum RequestPhase {
     Head,
     /// Inside a body.
     Body(Box<Incoming>),
-    /// A request was handed out, and its answer is due or under way.
+    /// A request was delivered, and its response is pending or being sent.
     Answer(Answering),
-    /// The client goes on in another protocol, behind this request: see [`Connection::upgraded`].
+    /// This request upgrades the connection to a WebSocket: see [`Connection::upgraded`].
     Upgraded(Box<Request>),
     /// Refused: input is dropped until the deadline.
     Linger,
-    /// Over.
+    /// The connection can be closed.
     Done,
 }
 
@@ -93,7 +92,7 @@ struct Incoming {
 }
 
 impl Connection {
-    /// A connection that has just been opened, or sniffed.
+    /// A connection that has just been opened, or detected as HTTP/1.
     #[must_use]
     pub fn new(limits: Limits, secure: bool) -> Self {
         Self {
@@ -115,7 +114,7 @@ impl Connection {
         }
     }
 
-    /// The same, but only these sites may open a WebSocket.
+    /// Restricts WebSocket upgrades to these sites.
     pub(crate) fn for_sites(self, sites: Option<Arc<Sites>>) -> Self {
         Self { sites, ..self }
     }
@@ -138,7 +137,7 @@ impl Connection {
     }
 
     fn next_head(&mut self, now: Now) -> Result<Option<Event>, BadRequest> {
-        // What lies beyond the limit is not looked at: it is too large before it is anything else.
+        // Scan only up to the limit, so that the error does not depend on how the input was split.
         let within = &self.input[..self.input.len().min(self.limits.head_bytes)];
         let Some(end) = head::find_end(within, &mut self.scanned)? else {
             if self.input.len() >= self.limits.head_bytes {
@@ -169,10 +168,10 @@ impl Connection {
         self.next_body(now, Incoming { head, body, started: now.monotonic }, true)
     }
 
-    /// The protocol that follows, once a client has asked for another.
+    /// Takes the WebSocket connection, if the client has requested an upgrade.
     #[inline]
     pub fn upgraded(&mut self) -> Option<websocket::Connection> {
-        // Asked before every use of a connection: nothing is moved for it.
+        // This runs before every use of a connection, so the common case must not move the state.
         let RequestPhase::Upgraded(_) = self.state else { return None };
         self.upgrade()
     }
@@ -240,7 +239,7 @@ impl Connection {
         }
     }
 
-    /// What is sent to a stream, while it is the present one.
+    /// The response body of `stream`, if that is the current request.
     fn content(&mut self, stream: StreamId) -> Option<&mut Content> {
         match &mut self.state {
             RequestPhase::Answer(answer) if stream.0 == self.streams => Some(&mut answer.content),
@@ -248,7 +247,7 @@ impl Connection {
         }
     }
 
-    /// What has come of requests that are not handed out.
+    /// The buffered bytes of undelivered requests.
     fn requests_bytes(&self) -> usize {
         match &self.state {
             RequestPhase::Body(incoming) => self.input.len() + incoming.bytes(),
@@ -256,7 +255,7 @@ impl Connection {
         }
     }
 
-    /// The client could not go on, for it was read no further: its time begins anew.
+    /// Restarts the client's timeouts, because the server caused the delay by not reading.
     fn begin_anew(&mut self, now: Now) {
         let time = match &mut self.state {
             RequestPhase::Head => HEAD_TIMEOUT,
@@ -272,7 +271,7 @@ impl Connection {
         self.deadline = Some(now.monotonic + time);
     }
 
-    /// Nothing more comes, and nothing is due.
+    /// Ends a connection that has no further input and no pending response.
     fn give_up(&mut self) {
         self.deadline = None;
         self.state = RequestPhase::Done;
@@ -283,7 +282,7 @@ impl Connection {
         self.closing || (self.ended && self.input.is_empty())
     }
 
-    /// The answer is complete: what comes next depends on how it was delimited.
+    /// After a complete response, waits for the next request, closes, or lingers if input is unread.
     fn finish(&mut self, now: Option<Now>) {
         let RequestPhase::Answer(answer) = &self.state else { return };
         let unread = answer.unread;
@@ -335,7 +334,7 @@ impl Protocol for Connection {
         if matches!(self.state, RequestPhase::Head | RequestPhase::Body(_)) {
             self.is_exhausted = true;
             if self.ended {
-                // What has come of a request is not all of it, and never will be.
+                // The input has ended, so no further request can be completed.
                 self.give_up();
             }
         }
@@ -422,7 +421,7 @@ impl Protocol for Connection {
                     self.output.extend_from_slice(b"\r\n");
                 }
             }
-            // Some clients take each chunk for one document, as etcd sends them.
+            // One chunk per line, as in etcd: some clients assume one JSON document per chunk.
             Some(Delimiter::Chunked) => bytes
                 .split_inclusive(|byte| *byte == b'\n')
                 .for_each(|line| write::put_chunk(&mut self.output, line)),

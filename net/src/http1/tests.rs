@@ -1,4 +1,4 @@
-//! Whole connections: bytes in, answers out.
+//! Tests of a complete HTTP/1.1 connection.
 
 use proptest::prelude::*;
 
@@ -112,8 +112,7 @@ fn an_endless_head_is_refused_at_its_bound() {
     assert!(connection.output().starts_with(b"HTTP/1.1 431 "));
 }
 
-/// A head that was too long, and broken behind its limit, was answered by how it was split: 400
-/// where all of it came at once, and 431 else.
+/// A head that is too long, and malformed beyond the limit, gets 431 however the input is split.
 #[test]
 fn what_lies_beyond_a_heads_bound_is_not_looked_at() {
     let head = [&b"GET / HTTP/1.1\r\nX: "[..], &[b'y'; 1 << 20], b"\n\n"].concat();
@@ -253,7 +252,7 @@ fn a_half_closed_client_still_gets_its_answer() {
     assert!(connection.is_done() && connection.output().ends_with(b"ok"));
 }
 
-/// Only the first of the requests that came before a half-close was executed.
+/// Regression test: only the first request before a half-close was executed.
 #[test]
 fn every_whole_request_before_a_half_close_is_answered() {
     let request = "PUT /a HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\n\r\n1";
@@ -273,7 +272,7 @@ fn every_whole_request_before_a_half_close_is_answered() {
     }
 }
 
-/// A client's time ran on while we did not read him: he was refused for what others kept from him.
+/// A client must not time out while the server has stopped reading for lack of memory.
 #[test]
 fn a_body_that_had_to_wait_for_room_has_its_time_anew() {
     let mut connection = connection();
@@ -290,7 +289,7 @@ fn a_body_that_had_to_wait_for_room_has_its_time_anew() {
     assert!(connection.output().starts_with(b"HTTP/1.1 408 "), "now it is his turn to go on");
 }
 
-/// Whoever had once sent a long head kept a buffer of that size for as long as he stayed.
+/// A connection must not keep a large buffer after one long head.
 #[test]
 fn a_long_head_leaves_no_buffer_behind() {
     let mut connection = connection();

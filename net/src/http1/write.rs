@@ -1,4 +1,4 @@
-//! Answers as HTTP/1.1 bytes, appended to a connection's output at once.
+//! Encodes HTTP/1.1 responses and requests into a connection's output.
 
 use bytes::{Bytes, BytesMut};
 
@@ -8,39 +8,39 @@ use crate::http::{Headers, Method};
 /// A request; it is written at once and in full.
 #[derive(Clone, Copy, Debug)]
 pub struct Question<'a> {
-    /// What to do.
+    /// The HTTP method.
     pub method: &'a Method,
     /// Percent-encoded, without the query.
     pub path: &'a [u8],
-    /// Behind the question mark.
+    /// The query string, without the `?`.
     pub query: Option<&'a [u8]>,
-    /// All fields but the body's length.
+    /// All headers except `Content-Length`.
     pub headers: &'a Headers,
     /// May be empty.
     pub body: &'a [u8],
 }
 
-/// How an answer's body ends.
+/// The framing of a response body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Delimiter {
-    /// So many bytes.
+    /// With this `Content-Length`.
     Length(u64),
     /// In chunks, until an empty one.
     Chunked,
-    /// With the connection.
+    /// The body ends when the connection closes.
     Close,
-    /// There is none, nor a length (RFC 9110, 8.6).
+    /// No body and no `Content-Length` (RFC 9110, 8.6).
     None,
 }
 
-/// What is written before a body.
+/// A response's status line and headers.
 pub(super) struct HeadLine<'a> {
     pub(super) status: u16,
     pub(super) headers: &'a [(&'static str, Bytes)],
     pub(super) forwarded: Option<&'a Headers>,
     pub(super) delimiter: Delimiter,
     pub(super) date: &'a str,
-    /// Said only where the version's default is another.
+    /// The `Connection` header, if it differs from the HTTP version's default.
     pub(super) connection: Option<&'static str>,
 }
 
@@ -85,7 +85,7 @@ pub(super) fn put_question(out: &mut BytesMut, question: Question<'_>) {
     }
     out.extend_from_slice(b" HTTP/1.1\r\n");
     put_fields(out, headers.iter());
-    // A method that usually has a body says so when it has none (RFC 9110, 8.6).
+    // A method that usually has a body sends `Content-Length: 0` if it has none (RFC 9110, 8.6).
     if !body.is_empty() || matches!(method, Method::Put | Method::Post | Method::Patch) {
         out.extend_from_slice(b"Content-Length: ");
         put_decimal(out, body.len() as u64);
@@ -95,7 +95,7 @@ pub(super) fn put_question(out: &mut BytesMut, question: Question<'_>) {
     out.extend_from_slice(body);
 }
 
-/// Go's answer to a request that it cannot serve. The connection closes behind it.
+/// Appends the response to a bad request, in Go's format. The connection is closed after it.
 pub(super) fn put_refusal(out: &mut BytesMut, refusal: BadRequest) {
     let BadRequest { status, detail } = refusal;
     let separator = if detail.is_empty() { "" } else { ": " };
@@ -130,14 +130,14 @@ pub(super) fn put_last_chunk(out: &mut BytesMut) {
     out.extend_from_slice(b"0\r\n\r\n");
 }
 
-/// Fields. A line break inside a value would start another field: it becomes a blank, as in Go.
+/// Appends header fields. As in Go, a line break in a value becomes a space, which prevents header injection.
 fn put_fields<'a>(out: &mut BytesMut, fields: impl Iterator<Item = (&'a [u8], &'a [u8])> + Clone) {
     let (start, mut lines) = (out.len(), 0);
     for (name, value) in fields.clone() {
         put_field(out, name, value);
         lines += 1;
     }
-    // One look at all lines costs less than one at each short value.
+    // One scan of all lines is faster than one per value.
     if line_break_bytes(&out[start..]) > 2 * lines {
         out.truncate(start);
         let safe = |byte: &u8| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte };
@@ -147,13 +147,13 @@ fn put_fields<'a>(out: &mut BytesMut, fields: impl Iterator<Item = (&'a [u8], &'
     }
 }
 
-/// Counted in sums of one byte, which compile to vector instructions.
+/// Counts CR and LF bytes. The partial sums are `u8`, so that the loop is vectorized.
 fn line_break_bytes(text: &[u8]) -> usize {
     let add = |sum: u8, byte: &u8| sum.wrapping_add(u8::from((*byte == b'\r') | (*byte == b'\n')));
     text.chunks(128).map(|chunk| usize::from(chunk.iter().fold(0, add))).sum()
 }
 
-/// A field as it is.
+/// Appends a field without sanitizing it.
 #[inline(always)]
 fn put_field(out: &mut BytesMut, name: &[u8], value: &[u8]) {
     out.extend_from_slice(name);
@@ -176,7 +176,7 @@ fn put_decimal(out: &mut BytesMut, mut value: u64) {
     out.extend_from_slice(&digits[start..]);
 }
 
-/// Go's words for a status.
+/// The reason phrase for a status, as in Go.
 fn reason(status: u16) -> &'static str {
     match status {
         200 => "OK",

@@ -1,7 +1,6 @@
 //! A rejoining member's changes to its own membership, authorized by its peer certificate.
 //!
-//! This is the way on a cluster whose `root` has no password. The other side is
-//! `api::v3::own_membership`.
+//! This route is needed if `root` has no password. The server side is `api::v3::own_membership`.
 
 use std::time::Duration;
 
@@ -50,7 +49,7 @@ impl PeerRoute {
         self.post(environment, &target, &refusal).await.map(drop)
     }
 
-    /// Asks the peers in turn. Versions before 0.3.0 have no such route, so `refusal` stands.
+    /// Tries the peers in turn. Returns `refusal` if they lack this route, as versions before 0.3.0 do.
     async fn post(
         &self,
         environment: &impl Environment,

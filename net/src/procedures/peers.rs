@@ -22,7 +22,7 @@ pub(crate) const STARTED: &str = "X-Quorra-Started";
 pub(crate) const RESTORED: &str = "X-Quorra-Restored";
 /// See [`members_proof`].
 pub(crate) const PROOF: &str = "X-Quorra-Proof";
-/// The history that drew the sender's cluster key. Versions before 0.4.0 send none of these three.
+/// The history that generated the sender's cluster key. Versions before 0.4.0 send none of these three.
 pub(crate) const ROOT: &str = "X-Quorra-Root";
 /// The sender's history.
 pub(crate) const HISTORY: &str = "X-Quorra-History";
@@ -76,8 +76,8 @@ impl HttpAnswer {
     }
 }
 
-/// The bytes with which a member answers `GET /members` while it has no data and would bootstrap with
-/// these IDs. etcd and older versions take the status for no answer.
+/// The response to `GET /members` of a member that has no data and would bootstrap with these IDs. etcd and
+/// older versions treat its 404 status like no response.
 #[must_use]
 pub fn empty_answer(cluster: ClusterId, member: MemberId) -> String {
     let body = "this member has no data yet\n";
@@ -201,7 +201,7 @@ impl Running {
     }
 }
 
-/// Whether a member has told the cluster where clients reach it, which it does at its first start.
+/// Whether a member has published its client URLs, which it does at its first start.
 pub(super) fn has_published(member: &Member) -> bool {
     !member.client_urls.is_empty()
 }

@@ -36,7 +36,7 @@ impl fmt::Display for Step {
 /// What is left to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// Of the new member, sorted.
+    /// The new member's peer URLs, sorted.
     pub peer_urls: Vec<String>,
     /// Empty if a running voter has the name and those URLs.
     pub steps: Vec<Step>,
@@ -184,7 +184,7 @@ pub(super) fn looks_like_id(word: &str) -> bool {
     (12..=16).contains(&word.len()) && word.bytes().all(|it| it.is_ascii_hexdigit())
 }
 
-/// Those of the member of that name. A learner without a name may be waiting for another purpose.
+/// The peer URLs of the member with this name. An unnamed learner is never assumed to be that member.
 fn implied_urls(members: &[Member], name: &str) -> Result<Vec<String>, String> {
     let named: Vec<&Member> = members.iter().filter(|member| member.name == name).collect();
     match named[..] {

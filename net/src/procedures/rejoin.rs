@@ -48,7 +48,7 @@ pub(super) async fn ask(
         heard.proved.extend(result.iter().flat_map(|answer| trust.proved_urls(&url, answer)));
         heard.answers.insert(url, Answer::read(&result));
     }
-    // Beside a history that serves, the member list of one that has yielded would only mislead.
+    // If some history is serving, ignore the member lists of those that have yielded.
     if heard
         .answers
         .values()
@@ -62,8 +62,8 @@ pub(super) async fn ask(
     heard
 }
 
-/// Finds out what a member without data starts as, and waits for as long as that is not safe to say.
-/// See [`decide`] for `identify`.
+/// Decides whether a member without data bootstraps, joins or rejoins, and waits until that can be decided
+/// safely. See [`decide`] for `identify`.
 ///
 /// Meanwhile, the driver of a member whose state is `new` answers `GET /members` with
 /// [`empty_answer`](super::empty_answer). It stops that before it writes any data.
@@ -187,7 +187,7 @@ fn connect<'a, E: Environment>(
     (Cluster::exactly(environment, endpoints, running.cluster.0), is_withheld)
 }
 
-/// Adds the way out to an error about permissions.
+/// Adds advice for the operator to a permission error.
 fn advising(error: Error, is_withheld: bool) -> Error {
     let Error::Unauthorized(text) = error else { return error };
     let advice = match is_withheld {
@@ -203,7 +203,7 @@ fn advising(error: Error, is_withheld: bool) -> Error {
     ))
 }
 
-/// Makes room for this member in a running cluster.
+/// Gets this member a new ID in a running cluster, and removes its old one.
 async fn rejoin(
     environment: &impl Environment,
     newcomer: &Newcomer,
@@ -260,7 +260,8 @@ async fn make_room<E: Environment>(
     }
 }
 
-/// A member that runs is never replaced, as it would be by a second process with the same flags.
+/// Waits until the member at these peer URLs is down. Otherwise a second process with the same flags would
+/// replace a running member.
 async fn await_absence<E: Environment>(
     cluster: &mut Cluster<'_, E>,
     newcomer: &Newcomer,

@@ -35,8 +35,8 @@ impl Trust {
         self.peer_key.as_ref().map(|_| format!("challenge={:x}", self.nonce))
     }
 
-    /// The client URLs of the member at `peer_url`, if this answer proves to come from it. Those of
-    /// other members prove nothing, because a stranger may have taken over their addresses.
+    /// The client URLs of the member at `peer_url`, if the response is authenticated as its own. Other
+    /// members' URLs are not trusted, because an attacker may have taken over their addresses.
     pub(super) fn proved_urls(&self, peer_url: &str, answer: &HttpAnswer) -> Vec<String> {
         let Answer::Member(running) = Answer::read(&Ok(answer.clone())) else { return Vec::new() };
         let is_proved = |sender: &Member| {

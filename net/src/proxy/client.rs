@@ -1,4 +1,4 @@
-//! What a proxy makes of its clients' events, and how it keeps pace with them.
+//! The proxy's client connections: their events, and backpressure on the endpoints.
 
 use std::collections::VecDeque;
 
@@ -21,7 +21,7 @@ impl Server for Proxy {
         match event {
             Event::Request(stream, request) => self.begin(now, id, stream, *request),
             Event::Cancelled(stream) => self.abandon(now, id, stream),
-            // Only of gRPC calls, which were refused.
+            // Only gRPC calls have these events, and the proxy refuses gRPC.
             Event::Message(..) | Event::End(_) => {}
         }
         0
@@ -57,8 +57,8 @@ impl Proxy {
         self.advance(now, id);
     }
 
-    /// Nobody would notice that a watcher has gone: whoever sends no more has left (as to Go's
-    /// server).
+    /// Treats a half-close as a disconnect, as Go's server does. Otherwise an abandoned watch would never be
+    /// noticed.
     pub(super) fn on_client_half_closed(&mut self, now: Now, id: ConnectionId) {
         let has_left = self.connection(id).is_some_and(|client| !client.calls.is_empty());
         self.on_input_ended(now, id, has_left);
@@ -68,7 +68,7 @@ impl Proxy {
         self.connection(id).filter(|client| !client.closing)?.protocol()
     }
 
-    /// Answers in place of an endpoint.
+    /// Sends a response that the proxy has generated itself.
     pub(super) fn respond(
         &mut self,
         now: Now,
@@ -95,7 +95,7 @@ impl Proxy {
         }
     }
 
-    /// Reads on from the endpoints of a client that has caught up.
+    /// Resumes reading from the endpoints of a client that has caught up.
     pub(super) fn resume(&mut self, client: ConnectionId) {
         let range = (client, ExchangeId(0))..=(client, ExchangeId(u64::MAX));
         let waiting: Vec<ExchangeId> = self.paused.range(range).map(|(_, id)| *id).collect();

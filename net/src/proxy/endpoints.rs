@@ -11,7 +11,7 @@ use quorra_core::time::{Duration, Instant};
 #[derive(Debug)]
 pub(super) struct Endpoints {
     list: Vec<Endpoint>,
-    /// How long an endpoint that failed is left alone.
+    /// How long a failed endpoint is skipped.
     failure_wait: Duration,
 }
 
@@ -27,8 +27,8 @@ impl Endpoints {
         Self { list: Vec::new(), failure_wait }
     }
 
-    /// Takes a new list, in an order of chance: the proxies of a cluster should not all ask the
-    /// same member. Failures are forgotten.
+    /// Replaces the list and clears all failures. The list is shuffled, so that a cluster's proxies do not
+    /// all use the same member.
     pub(super) fn replace(&mut self, urls: &[String], random: &mut Random) {
         let distinct: BTreeSet<&String> = urls.iter().collect();
         let endpoint = |url: &String| Endpoint { url: url.as_str().into(), failed_until: None };
@@ -39,13 +39,13 @@ impl Endpoints {
         }
     }
 
-    /// Those that have not failed lately, in the order to try them.
+    /// The endpoints that have not failed recently, in the order to try them.
     pub(super) fn available(&self, now: Instant) -> impl Iterator<Item = &Arc<str>> {
         let available = move |endpoint: &&Endpoint| endpoint.failed_until.is_none_or(|t| t <= now);
         self.list.iter().filter(available).map(|endpoint| &endpoint.url)
     }
 
-    /// That one gave no answer.
+    /// Marks an endpoint as unavailable for `failure_wait`.
     pub(super) fn fail(&mut self, url: &str, now: Instant) {
         if let Some(endpoint) = self.list.iter_mut().find(|endpoint| *endpoint.url == *url) {
             endpoint.failed_until = Some(now + self.failure_wait);

@@ -16,12 +16,12 @@ use crate::http::{Body, Headers, Method, Request, Response, StreamId};
 use crate::http1::client::{Event, Head, Question};
 use crate::machine::{ConnectionId, Level};
 
-/// How far a client may be behind before its endpoint is read no further.
+/// The unsent response bytes at which reading from the endpoint pauses.
 pub(super) const BACKLOG_BYTES_MAX: usize = 256 << 10;
-/// Bytes of all requests that no endpoint has begun to answer; others are refused beyond.
+/// The limit on the total size of buffered requests. Further requests get 503.
 pub(super) const HELD_BYTES_MAX: usize = limits::WAITING_BYTES_MAX;
 
-/// One request that was not answered in full.
+/// A request whose response is not complete yet.
 #[derive(Debug)]
 pub(super) struct Exchange {
     pub(super) client: ConnectionId,
@@ -42,21 +42,21 @@ pub(super) struct Exchange {
     progress: Progress,
 }
 
-/// Where an exchange stands.
+/// What an exchange is waiting on.
 #[derive(Clone, Debug)]
 pub(super) enum Place {
-    /// In the line of this endpoint.
+    /// Queued for a connection to this endpoint.
     Waiting(Arc<str>),
-    /// On this connection.
+    /// Sent on this upstream connection.
     Asking(ConnectionId),
 }
 
-/// How far an answer is.
+/// The progress of a response.
 #[derive(Debug)]
 enum Progress {
     Due,
-    /// An endpoint has begun to answer. The client is told with the first byte of the body: etcd's
-    /// proxy holds the head of a watch back until its first event.
+    /// The endpoint has sent its headers. They are forwarded with the first body byte, because etcd's proxy
+    /// also delays a watch's headers until its first event.
     Head(Head),
     /// The client gets the body.
     Body,
@@ -126,7 +126,7 @@ impl Proxy {
         }
     }
 
-    /// Opens another connection to an endpoint if those who wait at it need one.
+    /// Opens as many connections to an endpoint as its queued exchanges need.
     pub(super) fn dial_for(&mut self, now: Now, url: &Arc<str>) {
         while self.lines.wants_dial(url) {
             let upstream = Upstream::dialing(url.clone(), Task::Dialing, now.monotonic);
@@ -179,7 +179,7 @@ impl Proxy {
         }
     }
 
-    /// No endpoint has answered.
+    /// Responds with 502, because no endpoint has given a usable response.
     fn give_up(&mut self, now: Now, id: ExchangeId) {
         let Some(exchange) = self.remove_exchange(id) else { return };
         self.metrics.dropped(&exchange.method, Dropped::NoAnswer);
@@ -192,7 +192,7 @@ impl Proxy {
         self.respond(now, exchange.client, exchange.stream, response);
     }
 
-    /// Something of an answer came in.
+    /// Handles a part of an endpoint's response.
     pub(super) fn on_answer(&mut self, now: Now, id: ExchangeId, event: Event) {
         let Some(exchange) = self.exchanges.get_mut(&id) else { return };
         match event {
@@ -225,7 +225,7 @@ impl Proxy {
         self.look_after(now, client);
     }
 
-    /// The endpoint has answered in full; its connection has gone on already.
+    /// Completes the response. The upstream connection has already been reused or closed.
     fn on_answer_end(&mut self, now: Now, id: ExchangeId) {
         let Some(mut exchange) = self.remove_exchange(id) else { return };
         let Some(protocol) = self.client_protocol(exchange.client) else { return };
@@ -243,7 +243,7 @@ impl Proxy {
         self.look_after(now, exchange.client);
     }
 
-    /// The client wants no answer any more.
+    /// Drops an exchange that the client has abandoned, and closes its upstream connection.
     pub(super) fn cancel(&mut self, id: ExchangeId) {
         if let Some(exchange) = self.remove_exchange(id)
             && let Place::Asking(connection) = exchange.place
@@ -252,7 +252,7 @@ impl Proxy {
         }
     }
 
-    /// Forgets an exchange, wherever it is named.
+    /// Removes an exchange from the table, its queue and its client.
     fn remove_exchange(&mut self, id: ExchangeId) -> Option<Exchange> {
         let exchange = self.exchanges.remove(&id)?;
         self.held_bytes -= exchange.bytes();
@@ -268,13 +268,14 @@ impl Proxy {
 }
 
 impl Exchange {
-    /// What its request holds, which no other endpoint is asked once one has begun to answer.
+    /// The size of the request, which is kept for retries until an endpoint starts to respond.
     pub(super) fn bytes(&self) -> usize {
         let query_bytes = self.query.as_ref().map_or(0, Bytes::len);
         self.path.len() + query_bytes + self.headers.bytes() + self.body.len()
     }
 
-    /// What is left is for the log: a watch may be open for ever.
+    /// Frees the request, because a watch may stay open indefinitely. Only the start of the path is kept, for
+    /// log lines.
     fn forget_request(&mut self) {
         const LOGGED_BYTES: usize = 256;
         let path = &self.path[..self.path.len().min(LOGGED_BYTES)];

@@ -2,7 +2,7 @@
 
 use crate::http::{Headers, Request};
 
-/// Fields that are about one connection (RFC 9110, 7.6.1; etcd's list among them).
+/// The hop-by-hop headers (RFC 9110, 7.6.1), including all that etcd strips.
 const HOP_BY_HOP: [&str; 10] = [
     "connection",
     "keep-alive",
@@ -28,7 +28,7 @@ pub(super) fn of_request(request: &Request, remote: Option<&str>, authority: &st
         passed.push(b"Host", authority.as_bytes());
     }
     let before = request.headers.all("x-forwarded-for");
-    // A unix socket has no address, and is a hop all the same.
+    // A Unix socket has no address, but must still count as a hop.
     let chain: Vec<&[u8]> = before.chain([remote.unwrap_or("unknown").as_bytes()]).collect();
     passed.push(b"X-Forwarded-For", &chain.join(&b", "[..]));
     passed
@@ -40,19 +40,19 @@ pub(super) fn hops(request: &Request) -> usize {
     chains.flat_map(|chain| chain.split(|byte| *byte == b',')).count()
 }
 
-/// The fields of an answer as the client gets them; length and date are the connection's.
+/// The response headers to forward. The client's connection writes its own length and date.
 pub(super) fn of_answer(headers: &Headers) -> Headers {
     passing(headers, |name| is(name, "content-length") || is(name, "date"))
 }
 
-/// The address without the port, as it is told to endpoints; none for a unix socket.
+/// The client's address for `X-Forwarded-For`, without the port. `None` for a Unix socket.
 pub(super) fn address(remote: &str) -> Option<String> {
     let (host, port) = remote.rsplit_once(':')?;
     port.parse::<u16>().ok()?;
     Some(host.trim_start_matches('[').trim_end_matches(']').to_owned())
 }
 
-/// What is not about one connection and not `dropped`.
+/// Copies the headers that are neither hop-by-hop nor `dropped`.
 fn passing(headers: &Headers, dropped: impl Fn(&[u8]) -> bool) -> Headers {
     let named: Vec<&[u8]> = headers
         .all("connection")

@@ -1,5 +1,5 @@
-//! What a proxy answers itself, in etcd's order: path cleaning, `/metrics`, refusing writes where
-//! it only reads, CORS, OPTIONS, and its own endpoint list.
+//! The requests that the proxy handles itself, in etcd's order: path cleaning, `/metrics`, writes in
+//! read-only mode, CORS, OPTIONS, and its own endpoint list.
 
 use bytes::Bytes;
 use quorra_core::time::Instant;
@@ -12,10 +12,11 @@ use crate::go::http::{bad_request, cleaned, decoded, method_not_allowed, moved};
 use crate::grpc::{Code, Status};
 use crate::http::{Method, Request, Response};
 
-/// A request that has passed this many proxies goes in circles, and takes two sockets each time.
+/// A request that has passed this many proxies is assumed to be in a loop, in which each hop uses two
+/// sockets.
 const HOPS_MAX: usize = 16;
 
-/// The front door of a proxy.
+/// Decides whether a request is handled locally or forwarded.
 #[derive(Debug)]
 pub(super) struct Front {
     origins: Origins,
@@ -27,7 +28,7 @@ pub(super) struct Front {
 pub(super) enum Begun {
     /// The proxy answers it.
     Respond(Response),
-    /// An endpoint does; the origin is added to its answer.
+    /// Forward it, and add this CORS origin to the response.
     Forward(Option<Bytes>),
 }
 
@@ -90,7 +91,7 @@ pub(super) fn error(status: u16, text: &str) -> Response {
     Response::new(status, body.to_string()).with("Content-Type", &b"application/json"[..])
 }
 
-/// The same with etcd's fields for an allowed origin.
+/// Adds etcd's CORS headers for an allowed origin.
 pub(super) fn with_origin(mut response: Response, origin: Option<&Bytes>) -> Response {
     if let Some(origin) = origin {
         origins::allow(&mut response, origin);

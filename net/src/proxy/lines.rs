@@ -1,4 +1,4 @@
-//! How connections to endpoints are shared out: who waits for one, and which are free.
+//! The pools of upstream connections, and the exchanges that wait for a connection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,22 +6,22 @@ use std::sync::Arc;
 use super::ExchangeId;
 use crate::machine::ConnectionId;
 
-/// Connections that are being opened to one endpoint at once.
+/// The limit on concurrent dials per endpoint.
 const DIALS_MAX: usize = 32;
-/// Connections to all endpoints that are kept for later requests.
+/// The limit on idle connections, over all endpoints.
 const IDLE_MAX: usize = 256;
 
-/// Who waits for a connection to an endpoint, and which are there.
+/// The connection pools, by endpoint URL.
 #[derive(Debug, Default)]
 pub(super) struct Lines {
     lines: BTreeMap<Arc<str>, Line>,
     idle: usize,
 }
 
-/// Where requests to one endpoint stand in line.
+/// One endpoint's wait queue and idle connections.
 #[derive(Debug, Default)]
 struct Line {
-    /// In the order of their beginning.
+    /// Oldest first.
     waiting: BTreeSet<ExchangeId>,
     /// The one used last is taken first.
     idle: Vec<ConnectionId>,
@@ -29,7 +29,7 @@ struct Line {
 }
 
 impl Lines {
-    /// An exchange wants a connection: an idle one, or it stands in line.
+    /// Takes an idle connection, or queues the exchange if there is none.
     pub(super) fn take(&mut self, url: &Arc<str>, exchange: ExchangeId) -> Option<ConnectionId> {
         let line = self.lines.entry(url.clone()).or_default();
         let found = line.idle.pop();
@@ -40,7 +40,7 @@ impl Lines {
         found
     }
 
-    /// Whether another connection should be opened; it is counted then.
+    /// Whether another connection should be dialed. If so, the dial is counted as started.
     pub(super) fn wants_dial(&mut self, url: &str) -> bool {
         let Some(line) = self.lines.get_mut(url) else { return false };
         let wanted = line.dialing < line.waiting.len().min(DIALS_MAX);
@@ -56,14 +56,14 @@ impl Lines {
         self.tidy(url);
     }
 
-    /// The first in line.
+    /// Dequeues the oldest waiting exchange.
     pub(super) fn next_waiting(&mut self, url: &str) -> Option<ExchangeId> {
         let next = self.lines.get_mut(url)?.waiting.pop_first();
         self.tidy(url);
         next
     }
 
-    /// All in line: the endpoint cannot be reached.
+    /// Dequeues all exchanges of an unreachable endpoint.
     pub(super) fn all_waiting(&mut self, url: &str) -> BTreeSet<ExchangeId> {
         let line = self.lines.get_mut(url);
         let all = line.map(|line| std::mem::take(&mut line.waiting)).unwrap_or_default();
@@ -71,7 +71,7 @@ impl Lines {
         all
     }
 
-    /// An exchange waits no longer.
+    /// Removes an exchange from the queue.
     pub(super) fn leave(&mut self, url: &str, exchange: ExchangeId) {
         if let Some(line) = self.lines.get_mut(url) {
             line.waiting.remove(&exchange);
@@ -79,7 +79,7 @@ impl Lines {
         self.tidy(url);
     }
 
-    /// Keeps a connection for later; false if there are enough.
+    /// Adds a connection to the idle pool. Returns false if the pool is full.
     pub(super) fn keep(&mut self, url: &Arc<str>, connection: ConnectionId) -> bool {
         let room = self.idle < IDLE_MAX;
         if room {
@@ -112,7 +112,7 @@ impl Lines {
         released
     }
 
-    /// Drops a line at which nothing stands.
+    /// Removes an endpoint's entry if it is empty.
     fn tidy(&mut self, url: &str) {
         if self.lines.get(url).is_some_and(Line::is_empty) {
             self.lines.remove(url);

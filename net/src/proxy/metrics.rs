@@ -1,4 +1,4 @@
-//! What a proxy counts, under etcd's names.
+//! The proxy's metrics, with etcd's names.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -7,22 +7,22 @@ use quorra_core::time::Duration;
 
 use crate::http::Method;
 
-/// The upper bounds of the histogram's buckets: 0.5 ms, and twice as much each (etcd).
+/// The histogram's bucket bounds start at 0.5 ms and double, as in etcd.
 const BUCKETS: u32 = 13;
 const BUCKET_FIRST: Duration = Duration::from_micros(500);
 
 /// Why a request was not handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Dropped {
-    /// There was nobody to ask.
+    /// No endpoint was available.
     ZeroEndpoints,
-    /// An endpoint could not be asked, or did not answer.
+    /// One endpoint was unreachable or did not respond.
     SendingFailed,
     /// No endpoint answered.
     NoAnswer,
 }
 
-/// Methods by their names; whatever strangers make up counts as one.
+/// Metrics by HTTP method. Unknown methods share one label, so that clients cannot create unlimited series.
 #[derive(Debug, Default)]
 pub(super) struct Metrics {
     incoming: BTreeMap<&'static str, u64>,
@@ -45,7 +45,7 @@ impl Metrics {
         *self.incoming.entry(name(method)).or_default() += 1;
     }
 
-    /// An endpoint has begun to answer, so long after the request came.
+    /// Counts a response whose headers arrived `took` after the request.
     pub(super) fn handled(&mut self, method: &Method, status: u16, took: Duration) {
         *self.handled.entry((name(method), status)).or_default() += 1;
         self.durations.entry(name(method)).or_default().observe(took);

@@ -1,8 +1,8 @@
-//! The v2 proxy: clients on one side, the members of a cluster on the other, and no log.
+//! The v2 proxy, which forwards client requests to a cluster's members and has no Raft log.
 //!
-//! The one idea: a proxy is a machine like [`Host`](crate::host::Host), driven by the same loop.
-//! A client's request becomes an *exchange*, which asks one endpoint after the other until one
-//! answers; what it answers is passed on as it comes.
+//! Like [`Host`](crate::host::Host), the proxy is a state machine without I/O, and the same event loop drives
+//! it. Each request becomes an *exchange*, which tries the endpoints in turn until one responds. The response
+//! is streamed to the client. A *line* is an endpoint's connection pool and wait queue.
 //!
 //! ```text
 //! client -> http1/http2 -> front      answered here, or
@@ -14,17 +14,16 @@
 //! refresh: every --proxy-refresh-interval a peer is asked who the members are now
 //! ```
 //!
-//! Where it differs from etcd's: an event of a watch is passed on when it comes, not when a buffer
-//! is full; an answer that an endpoint breaks off is never made to look whole; and a request whose
-//! endpoint breaks before anything was passed on is answered with 502.
+//! It differs from etcd's proxy in three ways. A watch event is forwarded on arrival, not when a buffer is
+//! full. A truncated response is never made to look complete. If an endpoint fails after its headers, but
+//! before anything was forwarded, the client gets 502.
 //!
 //! # Invariants
-//! - An exchange stands in exactly one place: in one line, or on one connection.
-//! - A free connection belongs to one line; one that asks belongs to nobody's.
-//! - What comes from an endpoint is read no faster than its client reads: beyond
-//!   a bound its connection is paused.
-//! - Clients, exchanges and what they hold, dials and idle connections are bounded; what clients'
-//!   connections hold shares one budget, as on a member.
+//! - An exchange is either queued in one line or assigned to one connection.
+//! - An idle connection belongs to one line, and a busy one to none.
+//! - An endpoint is read no faster than the client reads: above a backlog limit its connection is paused.
+//! - Clients, exchanges and their memory, dials and idle connections are limited. Client connections share
+//!   one memory budget, as on a member.
 
 mod client;
 mod endpoints;
@@ -54,7 +53,7 @@ use crate::clients::{Clients, Server};
 use crate::http::Limits;
 use crate::machine::{Action, ConnectionId, Input, Level, Machine};
 
-/// What a proxy's flags decide.
+/// The proxy's settings.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// `--proxy readonly`: only GET.
@@ -69,10 +68,10 @@ pub struct Options {
     pub read_timeout: Duration,
     /// `--cors`; empty allows all.
     pub cors: Vec<String>,
-    /// The most connections of clients, and the most requests under way. Each may need a
-    /// connection to an endpoint beside it.
+    /// The limit on client connections, and on requests in flight. Each request may also need an upstream
+    /// connection.
     pub connections_max: usize,
-    /// Where chance comes from.
+    /// The seed for shuffling the endpoints.
     pub seed: u64,
 }
 
@@ -82,7 +81,7 @@ impl Options {
     }
 }
 
-/// Counts exchanges.
+/// The sequence number of an exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ExchangeId(u64);
 
@@ -95,22 +94,22 @@ pub struct Proxy {
     metrics: Metrics,
     endpoints: Endpoints,
     refresh: Refresh,
-    /// The peer URLs that were told by [`Self::news`] last, and whether they are to be told.
+    /// The latest peer URLs, and whether [`Self::news`] has yet to return them.
     kept: Option<Vec<String>>,
     news: bool,
     clients: Clients<ExchangeId>,
     exchanges: BTreeMap<ExchangeId, Exchange>,
     exchanges_begun: u64,
-    /// What the requests of all exchanges hold.
+    /// The total size of the requests of all exchanges.
     held_bytes: usize,
     lines: Lines,
     upstreams: BTreeMap<ConnectionId, Upstream>,
     dials: u64,
-    /// Exchanges whose endpoints wait for their clients.
+    /// Exchanges whose upstream is paused until the client catches up.
     paused: BTreeSet<(ConnectionId, ExchangeId)>,
-    /// Upstreams that have output since they were last named to the driver.
+    /// Upstreams with new output, to report to the driver at the next flush.
     writable: Vec<ConnectionId>,
-    /// Of upstreams.
+    /// The timers of the upstream connections.
     timers: BTreeSet<(Instant, ConnectionId)>,
     actions: VecDeque<Action>,
     stopping: bool,
@@ -147,8 +146,7 @@ impl Proxy {
         }
     }
 
-    /// The peer URLs, when they have changed since they were asked for: what a proxy keeps for
-    /// its next start.
+    /// The peer URLs, if they have changed since the last call. The driver saves them for the next start.
     pub fn news(&mut self) -> Option<&[String]> {
         std::mem::take(&mut self.news).then_some(self.kept.as_deref()).flatten()
     }
@@ -206,7 +204,7 @@ impl Proxy {
         }
     }
 
-    /// Takes no more requests; those under way have as long as the driver gives.
+    /// Stops accepting requests. Those in flight may finish within the driver's grace period.
     fn on_stop(&mut self, now: Now) {
         self.stopping = true;
         for id in self.clients.connections.keys().copied().collect::<Vec<_>>() {
@@ -243,7 +241,7 @@ impl Machine for Proxy {
                 unreachable!("a proxy asks nothing of a disk")
             }
             Input::Measured(_) => unreachable!("a proxy has nothing measured"),
-            // What it holds is bounded, and it has no data that grows.
+            // A proxy's memory use is bounded, and it stores no data.
             Input::Memory { .. } | Input::Expiry(_) | Input::SetAside(_) => {}
         }
     }
@@ -275,7 +273,7 @@ impl Machine for Proxy {
     }
 }
 
-/// Whether a connection was accepted, not asked for.
+/// Whether a connection was accepted (even ID) rather than dialed (odd ID).
 fn is_client(id: ConnectionId) -> bool {
     id.0.is_multiple_of(2)
 }

@@ -1,7 +1,7 @@
-//! Keeping up with the cluster: who its members are now.
+//! Refreshes the proxy's member list periodically.
 //!
-//! The peers known so far are asked for `/members`, one after the other; the first that answers
-//! tells both the endpoints and the peers to ask next time.
+//! The proxy requests `/members` from the known peers in turn. The first valid response supplies both the
+//! endpoints and the peers for the next refresh.
 
 use std::collections::VecDeque;
 
@@ -17,34 +17,34 @@ use crate::machine::{ConnectionId, Level};
 
 /// How long each peer may take (etcd).
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
-/// From this interval on, a proxy without endpoints asks every second (etcd).
+/// If the refresh interval is at least this long, a proxy without endpoints retries every second, as in etcd.
 const INTERVAL_LONG: Duration = Duration::from_secs(30);
 const INTERVAL_WITHOUT_ENDPOINTS: Duration = Duration::from_secs(1);
-/// The largest list of members that is taken.
+/// The size limit of a member list.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
-/// Whom a proxy asks, and when.
+/// The state of the periodic refresh.
 #[derive(Debug)]
 pub(super) struct Refresh {
     /// The peer URLs of the newest list.
     pub(super) peers: Vec<String>,
     interval: Duration,
     pub(super) state: Round,
-    /// The operator was told that nobody answers.
+    /// A warning that no peer responds has been logged.
     complained: bool,
 }
 
 #[derive(Debug)]
 pub(super) enum Round {
-    /// Until then.
+    /// Idle until this time.
     Resting(Instant),
-    /// A peer is asked.
+    /// A request to a peer is in flight.
     Asking {
         connection: ConnectionId,
         until: Instant,
-        /// Those to ask if it does not answer.
+        /// The peers to try if this one fails.
         others: VecDeque<String>,
-        /// Its body so far.
+        /// The response body so far.
         answer: BytesMut,
     },
 }
@@ -62,14 +62,14 @@ impl Refresh {
         Self { peers, interval, state: Round::Resting(now), complained: false }
     }
 
-    /// When something is to be done.
+    /// When the next refresh starts, or the current request times out.
     pub(super) fn deadline(&self) -> Instant {
         match &self.state {
             Round::Resting(until) | Round::Asking { until, .. } => *until,
         }
     }
 
-    /// Rests until the next refresh.
+    /// Schedules the next refresh.
     pub(super) fn rest(&mut self, now: Instant, has_endpoints: bool) {
         let interval = match has_endpoints || self.interval < INTERVAL_LONG {
             true => self.interval,
@@ -86,7 +86,7 @@ impl Proxy {
         self.ask_peer(now, others);
     }
 
-    /// A peer did not answer, or not well.
+    /// Tries the next peer after a missing or invalid response.
     pub(super) fn ask_next_peer(&mut self, now: Now) {
         if let Round::Asking { others, .. } = &mut self.refresh.state {
             let others = std::mem::take(others);
@@ -120,7 +120,7 @@ impl Proxy {
         self.settle_upstream(id);
     }
 
-    /// Something of a peer's answer came in.
+    /// Handles a part of a peer's response.
     pub(super) fn on_members(&mut self, now: Now, id: ConnectionId, event: Event) {
         let Round::Asking { answer, .. } = &mut self.refresh.state else { return };
         let good = match &event {
@@ -153,7 +153,7 @@ impl Proxy {
         }
     }
 
-    /// Takes over what a refresh has brought; nothing empties the list.
+    /// Applies the result of a refresh. If no peer has responded (`None`), the endpoint list is cleared.
     fn learn(&mut self, now: Now, learned: Option<Learned>) {
         let had_endpoints = !self.endpoints.is_empty();
         let answered = learned.is_some();
@@ -210,14 +210,14 @@ pub(super) fn read(body: &[u8]) -> Option<Learned> {
     (!learned.peer_urls.is_empty()).then_some(learned)
 }
 
-/// Whether a text can be dialed and named in a head.
+/// Whether a URL can be dialed, and is safe to put in a `Host` header.
 fn is_url(text: &str) -> bool {
     let known = ["http://", "https://", "unix://", "unixs://"];
     known.iter().any(|scheme| text.starts_with(scheme))
         && text.bytes().all(|b| b.is_ascii_graphic())
 }
 
-/// What stands behind the scheme of a URL.
+/// A URL without its scheme.
 pub(super) fn authority(url: &str) -> &str {
     url.split_once("://").map_or(url, |(_, rest)| rest)
 }

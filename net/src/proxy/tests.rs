@@ -1,4 +1,4 @@
-//! A whole proxy between clients and endpoints that these tests play.
+//! Tests of a complete proxy with mock clients and endpoints.
 
 use std::collections::BTreeMap;
 
@@ -59,7 +59,7 @@ impl World {
         world
     }
 
-    /// One that has found these endpoints.
+    /// A proxy that has discovered these endpoints.
     fn with_endpoints(urls: &[&str]) -> Self {
         let mut world = Self::new(|_| ());
         world.answer_refresh(urls);
@@ -128,7 +128,7 @@ impl World {
         (id, url)
     }
 
-    /// Refuses it.
+    /// Fails the oldest pending dial.
     fn refuse(&mut self) {
         let (id, _) = self.dials.pop_front().expect("a connection is asked for");
         self.input(Input::Closed(id));
@@ -150,7 +150,7 @@ impl World {
 
 const MEMBERS: &str = "GET /members HTTP/1.1\r\nHost: a:2\r\nConnection: close\r\n\r\n";
 
-/// What a peer answers that knows members with these client URLs.
+/// A peer's `/members` response with these client URLs.
 fn members(urls: &[&str]) -> String {
     let list = serde_json::json!([
         { "id": 1, "name": "x", "peerURLs": ["http://a:2", "http://c:2"], "clientURLs": urls }
@@ -490,14 +490,14 @@ fn what_waits_for_endpoints_is_bounded() {
     let clients: Vec<_> = (0..27).map(|_| world.ask(&request)).collect();
     let answers = clients.iter().filter(|id| !world.take(**id).is_empty()).count();
     assert_eq!(answers, 2, "twenty-five of them fit");
-    // One that is answered holds nothing more, even if its answer does not end.
+    // A request is freed once its response starts, even if the response never ends.
     let (endpoint, _) = world.open();
     world.receive(endpoint, "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n");
     let next = world.ask(&request);
     assert_eq!(world.take(next), "", "it waits");
 }
 
-/// A proxy looked at half a head again and again, as fast as it could, until the rest came.
+/// Regression test: the proxy busy-looped on an incomplete head.
 #[test]
 fn half_a_head_is_no_work() {
     let mut world = World::with_endpoints(&[A]);
@@ -505,7 +505,7 @@ fn half_a_head_is_no_work() {
     assert!(world.proxy.deadline() > world.now.monotonic);
 }
 
-/// Each client could make a proxy hold whole bodies that never ended, whoever else was there.
+/// Without a shared budget, every client could make the proxy buffer a full-size incomplete body.
 #[test]
 fn unfinished_bodies_share_one_budget() {
     let mut world = World::with_endpoints(&[A]);

@@ -9,42 +9,42 @@ use super::{Action, ExchangeId, Proxy};
 use crate::http1::client::{self, Event};
 use crate::machine::ConnectionId;
 
-/// How long one is kept.
+/// How long an idle connection is kept.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A connection that the proxy has opened, or is opening.
 #[derive(Debug)]
 pub(super) struct Upstream {
-    /// Where to.
+    /// The URL of the endpoint or peer.
     pub(super) url: Arc<str>,
     pub(super) task: Task,
     pub(super) wire: client::Connection,
-    /// It has answered before: its other side may have closed it in the meantime.
+    /// The connection is being reused, so the server may have closed it while it was idle.
     pub(super) used: bool,
-    /// It stands in the list of those that have output.
+    /// The connection is in `Proxy::writable`.
     pub(super) writable: bool,
     /// The driver was told to stop reading.
     pub(super) paused: bool,
-    /// When bytes went either way last.
+    /// The time of the last read or write.
     pub(super) moved: Instant,
-    /// For when a timer is set.
+    /// The time of its entry in `Proxy::timers`.
     pub(super) timer: Option<Instant>,
 }
 
 /// What a connection is there for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Task {
-    /// It is being opened, for whoever waits at its line then.
+    /// Being dialed. It will serve the endpoint's oldest queued exchange.
     Dialing,
-    /// Nothing: it waits at its line.
+    /// In the endpoint's idle pool.
     Idle,
-    /// It asks for a client.
+    /// Carrying a client's request.
     Exchange(ExchangeId),
-    /// It asks a peer for the members; also while it is being opened.
+    /// Dialing a peer, or requesting its member list.
     Refresh,
 }
 
-/// How long endpoints may keep a proxy waiting; zero is for ever.
+/// The upstream timeouts. Zero disables a timeout.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Patience {
     pub(super) write: Duration,
@@ -65,19 +65,19 @@ impl Upstream {
         }
     }
 
-    /// That many bytes of the output were taken.
+    /// Consumes the output that the driver has written.
     pub(super) fn written(&mut self, now: Instant, bytes: usize) {
         let output = self.wire.output();
         output.advance(bytes.min(output.len()));
         self.moved = now;
     }
 
-    /// By when bytes must have moved, if they must.
+    /// The idle, write or read deadline, if one applies.
     pub(super) fn deadline(&mut self, patience: Patience) -> Option<Instant> {
         let moved = self.moved;
         let within = |time: Duration| (!time.is_zero()).then(|| moved + time);
         match self.task {
-            // The driver bounds opening, and a refresh has a deadline of its own.
+            // The driver has a dial timeout, and a refresh has its own deadline.
             Task::Dialing | Task::Refresh => None,
             Task::Idle => Some(moved + IDLE_TIMEOUT),
             Task::Exchange(_) if !self.wire.output().is_empty() => within(patience.write),
@@ -86,8 +86,8 @@ impl Upstream {
         }
     }
 
-    /// Whether it broke only because its other side had closed it while it was idle: the request
-    /// was not read.
+    /// Whether a reused connection failed before any response byte. The server is then assumed to have closed
+    /// it while it was idle, without reading the request.
     pub(super) fn was_stale(&self) -> bool {
         self.used && self.wire.is_unanswered()
     }
@@ -96,7 +96,7 @@ impl Upstream {
 impl Proxy {
     /// Has the driver open a connection.
     pub(super) fn dial(&mut self, upstream: Upstream) -> ConnectionId {
-        // Odd ids are the machine's.
+        // Dialed connections have odd IDs. The driver assigns even ones to accepted connections.
         let id = ConnectionId(self.dials * 2 + 1);
         self.dials += 1;
         self.actions.push_back(Action::Connect(id, upstream.url.to_string()));
@@ -119,7 +119,7 @@ impl Proxy {
         }
     }
 
-    /// A connection is free: for the first in line, or for later.
+    /// Gives a free connection to the oldest queued exchange. If there is none, pools or closes it.
     fn serve_next(&mut self, now: Now, id: ConnectionId) {
         let Some(upstream) = self.upstreams.get_mut(&id) else { return };
         if std::mem::take(&mut upstream.paused) {
@@ -151,7 +151,7 @@ impl Proxy {
         }
     }
 
-    /// The other side sends no more: some answers end so.
+    /// Handles the end of input, which completes a response that has neither a length nor chunks.
     pub(super) fn on_upstream_half_closed(&mut self, now: Now, id: ConnectionId) {
         let Some(upstream) = self.upstreams.get_mut(&id) else { return };
         match upstream.wire.ended() {
@@ -180,7 +180,8 @@ impl Proxy {
         }
     }
 
-    /// A connection is of no more use: it broke, or took too long, or what came is nonsense.
+    /// Closes a connection after an error, a timeout or a malformed response, and retries or fails its
+    /// requests.
     pub(super) fn fail_upstream(&mut self, now: Now, id: ConnectionId, reason: &str) {
         let Some(upstream) = self.close_upstream(id) else { return };
         match upstream.task {
@@ -221,7 +222,7 @@ impl Proxy {
         }
     }
 
-    /// After a question: names its output to the driver, and sets its timer.
+    /// Schedules the write of a newly queued request, and sets the connection's timer.
     pub(super) fn settle_upstream(&mut self, id: ConnectionId) {
         let Some(upstream) = self.upstreams.get_mut(&id) else { return };
         if !upstream.wire.output().is_empty() && !upstream.writable {
@@ -231,8 +232,7 @@ impl Proxy {
         self.set_upstream_timer(id);
     }
 
-    /// Makes sure that a connection's next deadline is seen; a timer may come too early, and is
-    /// set again then.
+    /// Ensures that a timer fires no later than the connection's deadline. One that fires early is set again.
     fn set_upstream_timer(&mut self, id: ConnectionId) {
         let Some(upstream) = self.upstreams.get_mut(&id) else { return };
         if let Some(deadline) = upstream.deadline(self.options.patience())

@@ -1,12 +1,12 @@
-//! How often something took how long.
+//! Histograms of durations.
 
 use std::cell::Cell;
 
 use quorra_core::time::Duration;
 
-/// Durations, counted by upper bounds.
+/// A histogram of durations with fixed buckets.
 ///
-/// Counting touches two cells of memory and searches a dozen bounds.
+/// An observation costs a binary search of the bounds and two counter updates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Histogram {
     /// Ascending, in nanoseconds.
@@ -17,7 +17,7 @@ pub struct Histogram {
 }
 
 impl Histogram {
-    /// Nothing counted yet.
+    /// An empty histogram with these upper bounds, in nanoseconds.
     #[must_use]
     pub fn new(bounds: &'static [u64]) -> Self {
         let counts = vec![Cell::new(0); bounds.len() + 1];
@@ -31,42 +31,42 @@ impl Histogram {
         Self::new(&BOUNDS)
     }
 
-    /// For what takes no longer than a turn, unless it is large: 100 us to 52 s (etcd).
+    /// For store operations: 100 us to 52 s (etcd).
     #[must_use]
     pub fn of_operations() -> Self {
         static BOUNDS: [u64; 20] = doubling(100_000);
         Self::new(&BOUNDS)
     }
 
-    /// For what reads a whole store: 10 ms to 164 s (etcd).
+    /// For hashing the store: 10 ms to 164 s (etcd).
     #[must_use]
     pub fn of_hashing() -> Self {
         static BOUNDS: [u64; 15] = doubling(10_000_000);
         Self::new(&BOUNDS)
     }
 
-    /// For what sends one: 10 ms to 655 s (etcd).
+    /// For sending a snapshot: 10 ms to 655 s (etcd).
     #[must_use]
     pub fn of_snapshots() -> Self {
         static BOUNDS: [u64; 17] = doubling(10_000_000);
         Self::new(&BOUNDS)
     }
 
-    /// For what writes one anew: 100 ms to 410 s (etcd).
+    /// For defragmentation: 100 ms to 410 s (etcd).
     #[must_use]
     pub fn of_defragmentation() -> Self {
         static BOUNDS: [u64; 13] = doubling(100_000_000);
         Self::new(&BOUNDS)
     }
 
-    /// For times to live: 1 s to 97 days (etcd).
+    /// For lease TTLs: 1 s to 97 days (etcd).
     #[must_use]
     pub fn of_leases() -> Self {
         static BOUNDS: [u64; 24] = doubling(1_000_000_000);
         Self::new(&BOUNDS)
     }
 
-    /// It took that long.
+    /// Records one observation.
     pub fn count(&self, took: Duration) {
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         let place = self.bounds.partition_point(|bound| *bound < nanos);
@@ -75,25 +75,25 @@ impl Histogram {
         self.total_nanos.set(self.total_nanos.get().saturating_add(nanos));
     }
 
-    /// Each bound in seconds, with how often it was kept.
+    /// Each upper bound in seconds, with its cumulative count.
     pub fn buckets(&self) -> impl Iterator<Item = (f64, u64)> + '_ {
         let mut below = 0;
         self.bounds.iter().zip(&self.counts).map(move |(bound, count)| {
             below += count.get();
-            // In one division: seconds and a fraction, added, do not print as 1.6384.
+            // Divide once: adding whole seconds and a fraction rounds differently, and would not print as
+            // 1.6384.
             (*bound as f64 / 1e9, below)
         })
     }
 
-    /// How often it took longer than so many seconds, to the next bound.
+    /// The number of observations above `seconds`, which is rounded down to a bucket bound.
     #[must_use]
     pub fn above(&self, seconds: f64) -> u64 {
         let within = self.buckets().take_while(|(bound, _)| *bound <= seconds).last();
         self.total() - within.map_or(0, |(_, count)| count)
     }
 
-    /// In this share of all cases it was quicker, in seconds, if what is between two bounds lies there
-    /// evenly; zero if there is no case.
+    /// The quantile in seconds, interpolated linearly within its bucket. Zero if the histogram is empty.
     #[must_use]
     pub fn quantile(&self, share: f64) -> f64 {
         let wanted = self.total() as f64 * share;
@@ -107,7 +107,7 @@ impl Histogram {
         if self.total() > below { from } else { 0.0 }
     }
 
-    /// Takes over what another one with the same bounds has counted, which is empty afterwards.
+    /// Moves all observations from `other`, which must have the same bounds.
     pub(crate) fn absorb(&self, other: &Self) {
         for (count, more) in self.counts.iter().zip(&other.counts) {
             count.set(count.get() + more.take());
@@ -115,26 +115,26 @@ impl Histogram {
         self.total_nanos.set(self.total_nanos.get().saturating_add(other.total_nanos.take()));
     }
 
-    /// Nothing is counted any more.
+    /// Resets all counts.
     pub fn clear(&mut self) {
         self.counts.iter().for_each(|count| count.set(0));
         self.total_nanos.set(0);
     }
 
-    /// How often in all.
+    /// The number of observations.
     #[must_use]
     pub fn total(&self) -> u64 {
         self.counts.iter().map(Cell::get).sum()
     }
 
-    /// All together, in seconds.
+    /// The sum of all observations, in seconds.
     #[must_use]
     pub fn seconds(&self) -> f64 {
         Duration::from_nanos(self.total_nanos.get()).as_secs_f64()
     }
 }
 
-/// As many bounds, each twice the one before.
+/// `COUNT` bounds, each twice the previous one.
 #[must_use]
 pub(super) const fn doubling<const COUNT: usize>(first_nanos: u64) -> [u64; COUNT] {
     let mut bounds = [first_nanos; COUNT];

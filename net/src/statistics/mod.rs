@@ -1,8 +1,7 @@
-//! What a member counts, for `/metrics` and `/v2/stats`.
+//! A member's statistics, for `/metrics` and `/v2/stats`.
 //!
-//! Counting is adding to an integer; names and text are made when somebody asks (`api::metrics`).
-//! Requests are counted by the APIs that know what they are. They see their host read-only, so
-//! what is theirs to count lies in cells.
+//! Counting only adds to an integer. Names and text are produced on a scrape (`api::metrics`). The API
+//! handlers count their own requests. They have a shared reference to the host, so their counters use cells.
 
 mod histogram;
 mod peer;
@@ -57,10 +56,10 @@ pub use vitals::{Heard, MemoryUse, Vitals};
 pub(crate) use watch_backlog::BacklogShare;
 pub use watch_backlog::WatchBacklog;
 
-/// What a member counts since its start.
+/// A member's statistics since it started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Statistics {
-    /// How often another leader became known.
+    /// The number of leader changes seen.
     pub leader_changes: u64,
     /// Bytes that came from clients.
     pub client_received: u64,
@@ -70,50 +69,49 @@ pub struct Statistics {
     pub commit: &'static str,
     /// The settings from flags, variables or the config file, without secrets.
     pub settings: Vec<String>,
-    /// Those that protect data or access.
+    /// The settings that protect data or access.
     pub protections: Protections,
-    /// When the host was made.
+    /// When the `Host` was created.
     pub started: WallTime,
-    /// Who leads, or led last.
+    /// The current or most recent leader.
     pub leader: Option<MemberId>,
-    /// When that became known.
+    /// When this member learned of that leader.
     pub leader_since: WallTime,
     /// Append messages that came from peers.
     pub appends_received: u64,
     /// Append messages that went to peers.
     pub appends_sent: u64,
-    /// How fast appends come.
+    /// The rate of received appends.
     pub receiving: Rate,
-    /// How fast appends go.
+    /// The rate of sent appends.
     pub sending: Rate,
-    /// Changes of clients that failed on their way through the log.
+    /// Client proposals that failed.
     pub proposals_failed: u64,
-    /// Confirmed reads of clients that failed.
+    /// Linearizable reads that failed.
     pub reads_failed: u64,
-    /// Confirmed reads whose answer took long.
+    /// Linearizable reads that were slow.
     pub reads_slow: u64,
     /// Heartbeats that were dropped because there was no connection.
     pub heartbeats_failed: u64,
-    /// How long commands of v3's API took to carry out, by etcd's names for them and whether they
-    /// succeeded.
+    /// The apply duration of v3 commands, by etcd's operation name and by success.
     pub operations: BTreeMap<(&'static str, bool), Histogram>,
     /// The other members.
     pub peers: BTreeMap<MemberId, Peer>,
-    /// Those of them that were bootstrapped separately.
+    /// The peers that have another history.
     pub split: Split,
-    /// What the APIs count.
+    /// The request metrics of the APIs.
     pub requests: Requests,
-    /// What the driver has measured last.
+    /// The driver's latest process and disk measurements.
     pub measured: Measured,
-    /// The page of `/metrics` with that, made once for all who ask meanwhile.
+    /// The `/metrics` body, cached until the next measurement.
     pub page: OnceCell<Bytes>,
-    /// This member, as it has told the others last.
+    /// The statistics that this member last sent to its peers.
     pub vitals: Vitals,
-    /// What has happened.
+    /// The event timeline.
     pub story: Story,
-    /// Figures over time.
+    /// The time series for the dashboard.
     pub series: Series,
-    /// Entries that were committed a second, in the last five.
+    /// Committed entries per second, over the last five seconds.
     pub commit_rate: u64,
     /// What `top` is measuring.
     pub top: Measurements,
@@ -123,13 +121,13 @@ pub struct Statistics {
     pub audited: (u64, u64),
     /// With an audit log: the keys that a new call of the diagnostics API reads.
     pub browsed: Option<RefCell<Option<quorra_core::store::v3::Interval>>>,
-    /// What shows only over time.
+    /// Long-lasting conditions and data growth.
     pub trends: Trends,
-    /// The certificate that ends first, if there is any.
+    /// The certificate that expires first, if there is any.
     pub expiry: Option<Expiry>,
     /// The data directory that etcd would use with these flags, if it holds data and is not in use.
     pub unused_directory: Option<String>,
-    /// The oldest first.
+    /// The states that repairs have set aside, oldest first.
     pub set_aside: Vec<SetAsideState>,
 }
 
@@ -151,28 +149,28 @@ pub struct SetAsideState {
     pub deletion_command: String,
 }
 
-/// What only the operating system knows of a member: see `Action::Measure`.
+/// The process and disk metrics that the driver collects: see `Action::Measure`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Measured {
-    /// Processor time of the process, user and system.
+    /// CPU time of the process, user and system.
     pub processor_time: Duration,
-    /// Memory of the process that is in use.
+    /// Resident memory of the process.
     pub resident_bytes: u64,
-    /// Memory of the process that has an address.
+    /// Virtual memory of the process.
     pub virtual_bytes: u64,
     /// Open file descriptors.
     pub descriptors: u64,
     /// When the process was started.
     pub started: WallTime,
-    /// Bytes that were written to the log.
+    /// Bytes written to the WAL.
     pub log_bytes: u64,
-    /// How long writing a batch of the log took.
+    /// The write duration of WAL batches.
     pub log_writes: Histogram,
-    /// How long writing and syncing a batch of the log took.
+    /// The duration of WAL batches, including both write and fsync.
     pub log_syncs: Histogram,
-    /// How long a sync of the bulk lane took.
+    /// The fsync duration of the snapshot writer.
     pub bulk_syncs: Histogram,
-    /// How long the steps of the driver's loop took.
+    /// The durations of the event loop's phases.
     pub steps: Steps,
     /// `--memory-limit`; none is no limit.
     pub memory_bytes_max: Option<u64>,
@@ -213,7 +211,7 @@ impl Statistics {
         peer.sent(now, message);
     }
 
-    /// What the replica has carried out in a turn.
+    /// Records the durations of the operations that the replica has executed in one event-loop iteration.
     pub(super) fn carried_out(&mut self, operations: &[Operation]) {
         for Operation { name, succeeded, took } in operations {
             let histogram = self.operations.entry((*name, *succeeded));

@@ -1,4 +1,4 @@
-//! What is counted for each other member.
+//! Per-peer statistics.
 
 use quorra_core::raft::{self, Index};
 use quorra_core::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use super::vitals::Heard;
 /// 100 us to 3.3 s (etcd).
 static ROUND_TRIPS: [u64; 16] = doubling(100_000);
 
-/// One other member, since this member's start.
+/// The statistics of one peer, since this member started.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
     /// How long its acknowledgements of this leader's appends took.
@@ -30,11 +30,11 @@ pub struct Peer {
     pub is_up: bool,
     /// When it last sent a message that this member could not read.
     pub unreadable_at: Option<Instant>,
-    /// How long the ways there and back took, without any disk.
+    /// Network round-trip times, which include no disk latency.
     pub round_trips: Histogram,
-    /// What it says of itself.
+    /// The statistics that the peer reports about itself.
     pub heard: Heard,
-    /// The append whose acknowledgement is waited for: its last entry, and when it went.
+    /// The append being timed: its last index, and when it was sent.
     measured: Option<(Index, Instant)>,
 }
 
@@ -58,7 +58,7 @@ impl Default for Peer {
 }
 
 impl Peer {
-    /// A message goes to it.
+    /// Records a message sent to the peer.
     pub(crate) fn sent(&mut self, now: Instant, message: &raft::Message) {
         if !self.is_up {
             self.send_failures += 1;
@@ -66,12 +66,13 @@ impl Peer {
             && let Some(last) = entries.last()
             && self.measured.is_none()
         {
-            // One at a time: the disk's share is in it, and pipelining does not blur it.
+            // Time one append at a time, so that pipelining does not distort the result. It includes the
+            // follower's fsync.
             self.measured = Some((last.index, now));
         }
     }
 
-    /// A message came from it.
+    /// Records a message received from the peer.
     pub(crate) fn received(&mut self, now: Instant, message: &raft::Message) {
         match message {
             raft::Message::Appended { match_index, .. } => {
@@ -88,7 +89,7 @@ impl Peer {
         }
     }
 
-    /// It is connected, or not any more.
+    /// Records that the peer has connected or disconnected.
     pub(crate) fn set_up(&mut self, is_up: bool) {
         if self.is_up && !is_up {
             self.failures += 1;
@@ -139,7 +140,7 @@ impl Latency {
         if self.count > 0.0 { self.sum / self.count } else { 0.0 }
     }
 
-    /// How far the latencies lie apart.
+    /// The standard deviation.
     #[must_use]
     pub fn standard_deviation(&self) -> f64 {
         if self.count > 0.0 {

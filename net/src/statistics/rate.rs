@@ -1,24 +1,24 @@
-//! How fast messages come or go, as etcd's `/v2/stats/self` tells it.
+//! Message rates, as etcd's `/v2/stats/self` reports them.
 
 use std::collections::VecDeque;
 
 use quorra_core::time::{Duration, Instant};
 
-/// The messages that a rate is taken from at most (etcd).
+/// A rate is computed over at most this many messages, as in etcd.
 const MESSAGES_MAX: usize = 200;
-/// After a silence of this the rate is zero (etcd).
+/// After this long without a message the rate is zero, as in etcd.
 const SILENCE: Duration = Duration::from_secs(1);
 
-/// The last messages of a kind.
+/// A sliding window of recent messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rate {
-    /// When, and how many bytes.
+    /// Each message's time and size.
     last: VecDeque<(Instant, u64)>,
     bytes: u64,
 }
 
 impl Rate {
-    /// A message of so many bytes.
+    /// Records a message.
     pub(crate) fn count(&mut self, now: Instant, bytes: u64) {
         if self.last.len() == MESSAGES_MAX
             && let Some((_, oldest)) = self.last.pop_front()
@@ -29,7 +29,7 @@ impl Rate {
         self.bytes += bytes;
     }
 
-    /// Messages and bytes per second; none when nothing was said of late.
+    /// Messages and bytes per second. `None` if there are too few recent messages.
     #[must_use]
     pub fn per_second(&self, now: Instant) -> Option<(f64, f64)> {
         let (first, last) = (self.last.front()?.0, self.last.back()?.0);

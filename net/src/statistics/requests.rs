@@ -1,4 +1,4 @@
-//! What the APIs count of their requests.
+//! The request metrics of the APIs.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -10,7 +10,7 @@ use super::watch_backlog::WatchBacklog;
 use crate::grpc::Code;
 use crate::trace::Tracer;
 
-/// A number that grows.
+/// A monotonic counter that can be updated through a shared reference.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counter(Cell<u64>);
 
@@ -18,27 +18,27 @@ pub struct Counter(Cell<u64>);
 impl std::panic::RefUnwindSafe for Counter {}
 
 impl Counter {
-    /// Once more.
+    /// Adds one.
     pub fn count(&self) {
         self.add(1);
     }
 
-    /// So many times more.
+    /// Adds `count`.
     pub fn add(&self, count: u64) {
         self.0.set(self.0.get() + count);
     }
 
-    /// How often.
+    /// The current value.
     #[must_use]
     pub fn get(&self) -> u64 {
         self.0.get()
     }
 }
 
-/// There are no more methods of v3 than that.
+/// An upper bound on the number of v3 methods.
 pub const METHODS_MAX: usize = 80;
 
-/// All that is counted of requests.
+/// All request metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Requests {
     /// `/health` was asked and the member was healthy.
@@ -49,27 +49,27 @@ pub struct Requests {
     pub watches: Counter,
     /// Requests for v2 keys by [`KeysMethod`].
     pub keys: [KeysCount; 6],
-    /// Calls of v3 by their place in the list of methods.
+    /// The v3 calls, indexed like the list of methods.
     pub calls: Vec<Calls>,
-    /// The same by their clients' versions.
+    /// The v3 calls by client API version.
     pub versions: Versions,
-    /// What the checks of `/livez` and `/readyz` have found, by their places.
+    /// The results of the `/livez` and `/readyz` checks, indexed by check.
     pub probes: [Probe; 8],
-    /// Keys that were visited, or as much work, for those who look into the cluster.
+    /// The work done for the diagnostics API, measured in visited keys.
     pub looked: Counter,
     /// Each open stream of `quorra.Insight` holds a clone.
     pub insight_streams: Rc<()>,
-    /// How long changes of both APIs took, since the last sample.
+    /// The latency of v2 and v3 writes since the last sample.
     pub changes: Histogram,
-    /// How long ranges took that failed, and that did not.
+    /// The latency of failed and of successful range requests, in that order.
     pub ranges: [Histogram; 2],
     /// How long `Hash` and `HashKV` took.
     pub hashes: [Histogram; 2],
     /// How long snapshots took.
     pub snapshots: Histogram,
-    /// For how long leases were granted.
+    /// The TTLs of granted leases.
     pub lease_times: Histogram,
-    /// Events that v3's watches were told.
+    /// Events sent to v3 watches.
     pub events: Counter,
     /// The watches with unsent events.
     pub watch_backlog: WatchBacklog,
@@ -107,26 +107,26 @@ impl Default for Requests {
     }
 }
 
-/// What one check of a probe has found.
+/// The results of one health check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Probe {
-    /// How often something was wrong, and how often not.
+    /// The number of failures and of successes, in that order.
     pub found: [Counter; 2],
-    /// What it has found last.
+    /// Whether the last run succeeded.
     pub is_well: Cell<bool>,
 }
 
 impl Probe {
-    /// It was looked again.
+    /// Records the result of one run.
     pub fn count(&self, is_well: bool) {
         self.found[usize::from(is_well)].count();
         self.is_well.set(is_well);
     }
 }
 
-/// Versions that are told apart; whatever else clients say counts together.
+/// The limit on distinct version labels. Further versions are counted as `other`.
 const VERSIONS_MAX: usize = 16;
-/// The longest name of one.
+/// The length limit of a version label.
 const VERSION_BYTES_MAX: usize = 16;
 
 /// Calls of v3 by the version that their clients speak (`client-api-version`).
@@ -134,7 +134,7 @@ const VERSION_BYTES_MAX: usize = 16;
 pub struct Versions(RefCell<Vec<(Box<str>, [Counter; 2])>>);
 
 impl Versions {
-    /// A call, or a stream, of a client of this version.
+    /// Counts a unary call or a stream from a client of this version.
     pub fn count(&self, version: &str, is_stream: bool) {
         let mut known = self.0.borrow_mut();
         let place = known.iter().position(|(name, _)| **name == *version).unwrap_or_else(|| {
@@ -159,7 +159,7 @@ impl Versions {
     }
 }
 
-/// How etcd tells requests for v2 keys apart.
+/// The method labels of etcd's metrics for v2 keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names are HTTP's")]
 pub enum KeysMethod {
@@ -173,24 +173,24 @@ pub enum KeysMethod {
 }
 
 impl KeysMethod {
-    /// Each with its name.
+    /// The labels, in the order of the variants.
     pub const NAMES: [&'static str; 6] = ["GET", "QGET", "HEAD", "PUT", "POST", "DELETE"];
 }
 
-/// The statuses by which requests for keys are refused.
+/// The HTTP statuses that count as failed requests for keys.
 pub const REFUSALS: [u16; 6] = [400, 401, 403, 404, 412, 500];
 
 /// 500 us to 2 s (etcd).
 static KEYS: [u64; 13] = doubling(500_000);
 
-/// Requests for v2 keys of one method. What makes no sense is not counted (etcd).
+/// The requests for v2 keys with one method. As in etcd, malformed requests are not counted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeysCount {
     /// All of them.
     pub received: Counter,
     /// Those refused with a status of [`REFUSALS`], in its order.
     pub refused: [Counter; 6],
-    /// The others, but for watches: how long they took.
+    /// The latency of successful requests, except watches.
     pub successful: Histogram,
 }
 
@@ -205,7 +205,7 @@ impl Default for KeysCount {
 }
 
 impl KeysCount {
-    /// Answered with this status after so long.
+    /// Records a response's status and latency.
     pub fn answered(&self, status: u16, took: Duration) {
         match REFUSALS.iter().position(|refusal| *refusal == status) {
             Some(place) => self.refused[place].count(),
@@ -214,7 +214,7 @@ impl KeysCount {
     }
 }
 
-/// 5 ms to 10 s (Prometheus' own).
+/// 5 ms to 10 s, the default buckets of Prometheus.
 static CALLS: [u64; 11] = [
     5_000_000,
     10_000_000,
@@ -232,17 +232,17 @@ static CALLS: [u64; 11] = [
 /// Calls of one method of v3, over gRPC and the gateway.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Calls {
-    /// All of them.
+    /// Started calls.
     pub started: Counter,
-    /// Messages that came.
+    /// Received messages.
     pub received: Counter,
-    /// Messages that went.
+    /// Sent messages.
     pub sent: Counter,
-    /// Those that are over, by their code.
+    /// Completed calls, by gRPC status code.
     pub handled: [Counter; 17],
-    /// How long they took.
+    /// The duration of completed calls.
     pub took: Histogram,
-    /// How long those took that failed, and those that did not.
+    /// The duration of failed and of successful calls, in that order.
     pub outcomes: [Histogram; 2],
 }
 
@@ -260,13 +260,13 @@ impl Default for Calls {
 }
 
 impl Calls {
-    /// A call begins, with its first message.
+    /// Counts a new call and its first message.
     pub fn begun(&self) {
         self.started.count();
         self.received.count();
     }
 
-    /// A call of one answer is over after so long.
+    /// Records the completion of a unary call, and counts its response if it succeeded.
     pub fn ended(&self, code: Code, took: Duration) {
         if code == Code::Ok {
             self.sent.count();
@@ -274,7 +274,7 @@ impl Calls {
         self.closed(code, took);
     }
 
-    /// A call is over whose messages were counted one by one.
+    /// Records the completion of a call whose messages are counted separately.
     pub(crate) fn closed(&self, code: Code, took: Duration) {
         self.handled[code as usize].count();
         self.took.count(took);

@@ -1,4 +1,4 @@
-//! A queue that forgets its oldest, and never has room for more than its bound.
+//! A ring buffer that drops its oldest element when full, and never allocates beyond its limit.
 
 use std::collections::VecDeque;
 

@@ -1,7 +1,7 @@
-//! Figures over time, so that a member can be plotted without a Prometheus.
+//! Time series of a member's metrics, so that they can be plotted without Prometheus.
 //!
-//! They are read once a second off what is counted anyway: a request pays nothing for them. Two rings
-//! hold them, 15 minutes by the second and 24 hours by 30 seconds, in 317,520 bytes when both are full.
+//! They are sampled once a second from existing counters, so they add no cost to a request. Two ring buffers
+//! hold 15 minutes at 1-second resolution and 24 hours at 30-second resolution, in at most 317,520 bytes.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -11,10 +11,11 @@ use quorra_core::time::Instant;
 use super::ring::push;
 
 const SECONDS_MAX: usize = 900;
-/// Seconds that make one sample of the day.
+/// Seconds per sample in the 24-hour ring.
 const DAY_INTERVAL: usize = 30;
 const DAY_MAX: usize = 2_880;
-/// The most values of a line, and the largest: all lines fit an answer of 256 KiB, also as text.
+/// The limits on a line's points and on each value, chosen so that all lines fit a 256 KiB response, even as
+/// JSON.
 const POINTS_MAX: usize = 960;
 const VALUE_MAX: f64 = 999_999_999.0;
 const FIGURES: usize = Figure::ALL.len();
@@ -47,7 +48,7 @@ pub enum Figure {
 }
 
 impl Figure {
-    /// In the order of their places in a sample.
+    /// All metrics, in their order within a sample.
     pub(crate) const ALL: [Self; 21] = [
         Self::Changes,
         Self::ChangesFailed,
@@ -72,13 +73,13 @@ impl Figure {
         Self::Memory,
     ];
 
-    /// Whether it is read off a counter, and told by the second.
+    /// Whether the metric is the per-second rate of a counter.
     fn is_rate(self) -> bool {
         use Figure::{Changes, ChangesFailed, Events, Reads, ReadsFailed, Received, Sent};
         matches!(self, Changes | ChangesFailed | Reads | ReadsFailed | Events | Sent | Received)
     }
 
-    /// One value for several: the mean of a rate, and else the highest, so that no peak is lost.
+    /// Downsamples: takes the mean of a rate, and otherwise the maximum, so that no peak is lost.
     fn merge<'a>(self, samples: impl ExactSizeIterator<Item = &'a Sample>) -> f32 {
         let count = samples.len() as f32;
         let values = samples.map(|sample| sample[self as usize]);
@@ -86,16 +87,16 @@ impl Figure {
     }
 }
 
-/// One or two figures that share an axis.
+/// One or two metrics that share an axis.
 #[derive(Clone, Copy, Debug)]
 pub struct Plot {
-    /// What it shows, in words.
+    /// The title.
     pub name: &'static str,
     /// Empty for a count.
     pub unit: &'static str,
-    /// Decimal places that are worth telling.
+    /// The number of decimal places to show.
     pub digits: u8,
-    /// Each with its label, which is empty if the name says all.
+    /// Each metric with its label, which is empty if the title is enough.
     pub lines: &'static [(&'static str, Figure)],
 }
 
@@ -108,7 +109,7 @@ const fn plot(
     Plot { name, unit, digits, lines }
 }
 
-/// Every figure once, the most telling first.
+/// All plots, the most important first. Each metric appears once.
 pub const PLOTS: [Plot; 13] = [
     plot(
         "Writes",
@@ -142,17 +143,18 @@ type Sample = [f32; FIGURES];
 pub struct Series {
     seconds: VecDeque<Sample>,
     day: VecDeque<Sample>,
-    /// Seconds since the last sample of the day.
+    /// Seconds since the last sample in the 24-hour ring.
     unmerged: usize,
     /// The last reading, and when it was taken.
     before: Option<(Instant, [f64; FIGURES])>,
 }
 
-// No sample is NaN: none is taken of less than a second.
+// No sample is NaN, because readings are at least a second apart.
 impl Eq for Series {}
 
 impl Series {
-    /// Takes a reading of [`Figure::ALL`], a second or more after the last. Of a rate it is the counter.
+    /// Records a reading of [`Figure::ALL`], at least a second after the last one. For a rate, pass the
+    /// counter's value.
     pub(crate) fn record(&mut self, now: Instant, reading: [f64; FIGURES]) {
         let Some((then, before)) = self.before.replace((now, reading)) else { return };
         let sample = Figure::ALL.map(|figure| {
@@ -160,7 +162,8 @@ impl Series {
             let rate = (value - was).max(0.0) / now.since(then).as_secs_f64();
             (if figure.is_rate() { rate } else { value }) as f32
         });
-        // A sample's place is its time: a late reading stands for all the seconds that it covers.
+        // A sample's position implies its time, so a late reading is repeated for every second that it
+        // covers.
         let second = |time: Instant| time.since(Instant(0)).as_secs();
         let covered = second(then)..second(now);
         for _ in covered.clone().skip(SECONDS_MAX).step_by(DAY_INTERVAL).take(DAY_MAX) {
@@ -176,9 +179,10 @@ impl Series {
         }
     }
 
-    /// The time from `ago` milliseconds ago (zero: 15 minutes) on, without the last `before` of them. It
-    /// is as fine as 960 values allow: by the second within the last 15 minutes, by 30 seconds for any 8
-    /// hours, by 90 for the whole day.
+    /// The period from `ago` (zero means 15 minutes) to `before` milliseconds ago.
+    ///
+    /// The resolution is the finest that 960 points allow: 1 second within the last 15 minutes, 30 seconds
+    /// for any 8 hours, and 90 seconds for the whole day.
     #[must_use]
     pub fn window(&self, ago: i64, before: i64) -> Window<'_> {
         let seconds = |millis: i64| (millis.clamp(0, 86_400_000) as usize).div_ceil(1_000);
@@ -192,19 +196,19 @@ impl Series {
     }
 }
 
-/// A stretch of time of all figures.
+/// A time range of all metrics.
 #[derive(Clone, Debug)]
 pub struct Window<'a> {
     /// Seconds from one value to the next.
     pub interval: u32,
     ring: &'a VecDeque<Sample>,
     places: Range<usize>,
-    /// Samples that make one value.
+    /// The number of samples merged into one value.
     merged: usize,
 }
 
 impl Window<'_> {
-    /// A figure's values, the latest last, rounded to two decimal places.
+    /// A metric's values, oldest first, rounded to two decimal places.
     pub fn values(&self, figure: Figure) -> impl Iterator<Item = f64> {
         self.places.clone().step_by(self.merged).map(move |first| {
             let value =

@@ -1,4 +1,4 @@
-//! Which prefixes of v3's keys hold the most, by a scan in slices.
+//! Finds the v3 key prefixes that hold the most data, with an incremental scan.
 //!
 //! Keys come in order, so a prefix is complete at the first key that does not begin with it: the
 //! sums are exact, and only the largest are kept. Each key counts as it is when the scan passes it.
@@ -13,7 +13,7 @@ use super::traffic::prefix;
 const SLICE_KEYS: usize = 1_000;
 const LARGEST_MAX: usize = 256;
 
-/// The present keys of a prefix, with their values. Ordered by their bytes.
+/// The size of the live keys and values under a prefix. Ordered by bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Size {
     pub(crate) bytes: u64,
@@ -25,7 +25,7 @@ pub(crate) struct Size {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Sizes {
     pub(crate) largest: BTreeSet<Size>,
-    /// Of all prefixes.
+    /// The total over all prefixes.
     pub(crate) bytes: u64,
     depth: usize,
     next: Bytes,

@@ -15,7 +15,7 @@ use crate::arbitration::Explanation;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Split {
     peers: BTreeMap<MemberId, Foreign>,
-    /// What has come of meeting other histories, whatever their cluster IDs.
+    /// The outcomes of arbitration with other histories, whatever their cluster IDs.
     pub(crate) explanations: Vec<(HistoryId, Explanation)>,
     /// Why this member serves no clients because of them, if so.
     pub(crate) refusal: Option<&'static str>,
@@ -35,7 +35,7 @@ struct Foreign {
     is_unconfirmed: bool,
 }
 
-/// A split in the operator's words.
+/// A description of a split for the operator.
 pub(crate) struct Description {
     pub(crate) summary: String,
     /// Which side holds what.
@@ -51,7 +51,7 @@ impl Split {
         self.explanations.iter().map(|(_, it)| it)
     }
 
-    /// Records a peer. True if that is news.
+    /// Records a peer. Returns true if it is new, or has changed between confirmed and unconfirmed.
     pub(crate) fn add(&mut self, peer: MemberId, ours: Standing, holds: Option<Standing>) -> bool {
         let is_unconfirmed = holds.and_then(|it| ours.conflict(&it)) == Some(Conflict::Unconfirmed);
         let before = self.peers.insert(peer, Foreign { holds, is_unconfirmed });

@@ -1,19 +1,19 @@
-//! How long the steps of a driver's loop take. Nobody else is served during one.
+//! The durations of the event loop's phases. A slow phase stalls all clients and peers.
 
 use quorra_core::time::Duration;
 
-/// What a loop does between two looks at the clock.
+/// A separately timed phase of the event loop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Members' bytes, answers of the disk and finished jobs.
+    /// Peer input, disk completions and finished jobs.
     Members,
-    /// Time that has passed, and connections that come in.
+    /// Timers and new connections.
     Tick,
-    /// What one client has sent, and what it can be sent.
+    /// The input and output of one client.
     Client,
-    /// The turn's batch: entries are applied, reads answered, long work goes on for a slice.
+    /// The iteration's batch: applying entries, serving reads, and one slice of long-running work.
     Flush,
-    /// Output, and orders to the disk.
+    /// Writing output and submitting disk operations.
     Actions,
 }
 
@@ -29,14 +29,14 @@ impl Step {
     /// No step should take longer.
     pub const LONGEST: Duration = Duration::from_millis(5);
 
-    /// For people.
+    /// The name used in logs and metrics.
     #[must_use]
     pub fn name(self) -> &'static str {
         Self::ALL[self as usize].1
     }
 }
 
-/// What was seen of one kind of step.
+/// The statistics of one phase.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Seen {
     /// How many took longer than [`Step::LONGEST`].
@@ -45,12 +45,12 @@ pub struct Seen {
     pub longest: Duration,
 }
 
-/// The same for each kind.
+/// The statistics of all phases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Steps([Seen; Step::ALL.len()]);
 
 impl Steps {
-    /// A step took that long. True if that was too long.
+    /// Records a phase's duration. Returns whether it was slow.
     pub fn count(&mut self, step: Step, took: Duration) -> bool {
         let seen = &mut self.0[step as usize];
         let is_slow = took > Step::LONGEST;
@@ -59,7 +59,7 @@ impl Steps {
         is_slow
     }
 
-    /// What was seen of a kind of step.
+    /// The statistics of this phase.
     #[must_use]
     pub fn seen(&self, step: Step) -> Seen {
         self.0[step as usize]

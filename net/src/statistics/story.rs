@@ -1,7 +1,7 @@
-//! What has happened lately, as one member saw it: who led and why, and what else people will ask about.
+//! The timeline of recent events as one member saw them: leaders, elections, outages and more.
 //!
-//! The story only listens: nothing that a member decides depends on it. Terms and events are rings of
-//! plain numbers, 256 KiB at most; words are made when somebody asks.
+//! It serves only diagnostics: no decision of the member depends on it. Terms and events are stored as
+//! numbers in ring buffers of at most 256 KiB, and are formatted on request.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -19,62 +19,62 @@ const REIGNS_MAX: usize = 256;
 const EVENTS_MAX: usize = 4_096;
 const _: () =
     assert!(REIGNS_MAX * size_of::<Reign>() + EVENTS_MAX * size_of::<Event>() <= 256 << 10);
-/// What an excerpt may hold, and what a row of it takes as text without its member's name.
+/// The limits of an excerpt, and the estimated size of one formatted row without the member's name.
 const EXCERPT_ROWS: usize = 1_000;
 const EXCERPT_BYTES: usize = 240 << 10;
 const ROW_BYTES: usize = 192;
-/// A sync of the log that took longer is told.
+/// A slower WAL fsync is recorded as an event.
 const SLOW_SYNC: Duration = Duration::from_millis(100);
 const HANDED_OVER: &str = "the previous leader transferred leadership";
 
 /// A term with a leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reign {
-    /// Which.
+    /// The Raft term.
     pub term: Term,
-    /// Who led.
+    /// The leader of that term.
     pub leader: MemberId,
     /// When this member learnt of it.
     pub from: WallTime,
-    /// When it learnt that it was over, unless it is not.
+    /// When this member learned that the leadership had ended. `None` while it lasts.
     pub to: Option<WallTime>,
-    /// Why the one before had ended, as far as this member can tell.
+    /// Why the previous leadership ended, as far as this member knows.
     pub why: &'static str,
 }
 
-/// What kind of thing has happened.
+/// The kind of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Happening {
-    /// A member asked for votes.
+    /// A member started an election.
     Vote,
-    /// A sync of the log took long.
+    /// A WAL fsync was slow.
     Slow,
     /// A member was not connected.
     Away,
-    /// A checkpoint was written.
+    /// A Raft snapshot was saved.
     Checkpoint,
-    /// Members came, went or were promoted: so many vote now.
+    /// A member was added, removed or promoted. Holds the new number of voters.
     Members(usize),
 }
 
-/// Something that has happened.
+/// An event in the timeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// When.
+    /// When it happened or started.
     pub time: WallTime,
-    /// Until when, if it lasted, and is over.
+    /// When it ended, for an outage that is over.
     pub to: Option<WallTime>,
-    /// To whom.
+    /// The member concerned.
     pub member: MemberId,
-    /// What.
+    /// The kind of event.
     pub kind: Happening,
-    /// A number that belongs to it: of a vote the term, of a sync its milliseconds, of a checkpoint its
-    /// last entry, of members how many there are.
+    /// Depending on the kind: the election's term, the fsync's milliseconds, the snapshot's index, or the
+    /// number of members.
     pub number: u64,
 }
 
 impl Event {
-    /// Whether it has an end that is yet to come.
+    /// Whether this is an ongoing outage.
     pub(crate) fn lasts(&self) -> bool {
         self.kind == Happening::Away && self.to.is_none()
     }
@@ -99,18 +99,18 @@ impl Event {
     }
 }
 
-/// As much of a story as one answer may tell: 1,000 rows, and 256 KiB as JSON.
+/// One page of the timeline: at most 1,000 rows, and 256 KiB as JSON.
 #[derive(Clone, Debug, Default)]
 pub struct Excerpt<'a> {
-    /// The latest last. Only the first excerpt has any.
+    /// The terms, oldest first. Only the first page has any.
     pub reigns: VecDeque<&'a Reign>,
-    /// The latest last.
+    /// The events, oldest first.
     pub events: VecDeque<&'a Event>,
-    /// What to ask as `before` for older events; zero if there are none.
+    /// The `before` argument for the next page, or zero if there are no older events.
     pub before: u64,
 }
 
-/// How far a reader has followed a story. It goes by numbers, for a clock may be set back.
+/// A reader's position in the timeline. It uses sequence numbers, because the clock may be set back.
 #[derive(Debug)]
 pub(crate) struct Cursor {
     count: u64,
@@ -122,15 +122,15 @@ pub(crate) struct Cursor {
 /// The last 256 terms and 4,096 events.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Story {
-    /// Who led, the latest last.
+    /// The terms that had a leader, oldest first.
     pub reigns: VecDeque<Reign>,
-    /// What has happened, the latest last.
+    /// The events, oldest first.
     pub events: VecDeque<Event>,
-    /// How many events there have been: the number of the latest, if the first is 1.
+    /// The total number of events so far, which is also the sequence number of the latest.
     pub count: u64,
-    /// Why the last leader gives up, if he has said so.
+    /// Why the last leader stepped down, if that is known.
     reason: Option<&'static str>,
-    /// The last term for which somebody was heard to ask for votes.
+    /// The term of the last election that this member has seen.
     election: Option<Term>,
     roster: Roster,
 }
@@ -141,8 +141,8 @@ impl Story {
         (1..=self.count).rev().zip(self.events.iter().rev())
     }
 
-    /// The latest of what was not over before `since`; unless `before` is zero, of the events with lower
-    /// numbers. `name` is what the answer will call a member.
+    /// The newest terms and events that had not ended before `since`. A non-zero `before` selects only events
+    /// with lower sequence numbers. `name` gives a member's name in the response.
     pub fn excerpt(
         &self,
         since: WallTime,
@@ -157,7 +157,7 @@ impl Story {
         self.select(reigns, events, name)
     }
 
-    /// Where the story is now.
+    /// The current end of the timeline.
     pub(crate) fn cursor(&self) -> Cursor {
         let lasting = self.latest().filter(|(_, event)| event.lasts());
         Cursor {
@@ -167,7 +167,8 @@ impl Story {
         }
     }
 
-    /// The latest of the events that have happened or ended since then, and the terms from that one on.
+    /// The newest events that have started or ended since the cursor, and the terms from the cursor's term
+    /// on.
     pub(crate) fn since(&self, then: &Cursor, name: impl Fn(MemberId) -> String) -> Excerpt<'_> {
         let events = |number, event: &Event| {
             number > then.count || (event.to.is_some() && then.lasting.contains(&number))
@@ -203,7 +204,7 @@ impl Story {
         excerpt
     }
 
-    /// The replica of `me` tells its operator this.
+    /// Records leader changes and elections from a notice of the local replica.
     pub fn noticed(&mut self, now: WallTime, me: MemberId, notice: &Notice) {
         match *notice {
             Notice::Leader { term, leader } => self.led(now, term, leader),
@@ -213,7 +214,7 @@ impl Story {
         }
     }
 
-    /// A peer says this. Only what belongs to an election is kept.
+    /// Records elections and leadership transfers from a peer's message.
     #[inline]
     pub fn heard(&mut self, now: WallTime, from: MemberId, message: &Message) {
         match *message {
@@ -226,7 +227,7 @@ impl Story {
         }
     }
 
-    /// These go to the disk of `me`. Only checkpoints are kept.
+    /// Records the Raft snapshots among the local disk operations.
     pub fn ordered(&mut self, now: WallTime, me: MemberId, operations: &[DiskOp]) {
         for operation in operations {
             if let DiskOp::Publish(File::Checkpoint(index)) = operation {
@@ -235,7 +236,7 @@ impl Story {
         }
     }
 
-    /// A batch of the log of `me` is on disk. It is kept if that took more than 100 ms.
+    /// Records a local WAL fsync if it took more than 100 ms.
     pub fn synced(&mut self, now: WallTime, me: MemberId, took: Duration) {
         if took > SLOW_SYNC {
             let millis = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
@@ -243,7 +244,7 @@ impl Story {
         }
     }
 
-    /// These are the members. Each one that was added, promoted or removed is kept.
+    /// Records each member that was added, promoted or removed since the last call.
     pub fn counted(&mut self, now: WallTime, _me: MemberId, membership: &Membership) {
         let members = &membership.members;
         let (all, voters) = (members.len(), members.values().filter(|it| !it.is_learner).count());
@@ -285,10 +286,11 @@ impl Story {
         self.happened(now, member, (Happening::Vote, term.0));
     }
 
-    /// Somebody leads, or nobody.
+    /// Records a new leader, or the loss of the leader.
     fn led(&mut self, now: WallTime, term: Term, leader: Option<MemberId>) {
         if let Some(last) = self.reigns.back_mut() {
-            // Who was away for a while finds the same leader, who has led all the time.
+            // After a disconnection this member has found the same leader in the same term, so that
+            // leadership never ended.
             if (last.term, Some(last.leader)) == (term, leader) {
                 last.to = None;
                 return;
@@ -296,14 +298,14 @@ impl Story {
             last.to.get_or_insert(now);
         }
         let Some(leader) = leader else { return };
-        // Who has missed the election does not know whether a handover led to it.
+        // A member that missed the election cannot know whether a leadership transfer caused it.
         let reason =
             self.reason.take().filter(|it| *it != HANDED_OVER || self.election == Some(term));
         let why = reason.unwrap_or_else(|| self.end_of_last(now, term));
         push(&mut self.reigns, REIGNS_MAX, Reign { term, leader, from: now, to: None, why });
     }
 
-    /// What became of the leader before `term`, who has not said it.
+    /// Infers why the leader before `term` was replaced, when no reason was reported.
     fn end_of_last(&self, now: WallTime, term: Term) -> &'static str {
         const LATELY: i64 = 10_000_000_000;
         let Some(last) = self.reigns.back() else {

@@ -1,9 +1,9 @@
-//! Which prefixes, keys or clients make the most requests, counted only while somebody asks.
+//! Finds the prefixes, keys or clients with the most requests. Counting runs only during a `top` call.
 //!
-//! A sketch of 256 counters: when all are taken the lighter half goes, and a name that comes later
-//! may have missed as much as the heaviest of those had. That is at most 1/128 of all operations.
-//! Under heavy load only a sample of the requests is counted, each with the weight of those passed
-//! over, so that measuring does not slow down what is measured.
+//! This is a heavy-hitters sketch with 256 counters. When all are in use, the lower half is evicted. A name
+//! that is admitted later may be undercounted by the highest evicted count, which is at most 1/128 of all
+//! operations. Under heavy load, requests are sampled and weighted, so that measuring does not slow the
+//! member down.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -16,15 +16,14 @@ use quorra_core::time::Instant;
 use super::survey::Surveys;
 
 const COUNTERS: usize = 256;
-/// Longer names are cut, so that all counters fit one answer.
+/// Longer names are truncated, so that all counters fit in one response.
 const NAME_BYTES_MAX: usize = 512;
-/// So many requests are counted at once, and about so many more each millisecond. One that is counted
-/// takes the slower way through the member.
+/// The sampling budget: an initial burst, and a rate after it. A sampled request cannot take the fast path.
 const SAMPLES_AT_ONCE: u64 = 256;
 const SAMPLES_PER_MILLISECOND: u64 = 3;
-/// Of a sample's reads, one in so many is followed to its answer: that costs more than all else.
+/// Only one in this many sampled reads has its response measured, because that is the most expensive part.
 const SAMPLES_PER_ANSWER: u64 = 4;
-/// Reads whose answers are waited for; of further ones the answer's bytes are not counted.
+/// The limit on tracked reads. The response sizes of further reads are not counted.
 const READS_MAX: usize = 4_096;
 const MEASUREMENTS_MAX: usize = 8;
 
@@ -32,14 +31,14 @@ const MEASUREMENTS_MAX: usize = 8;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Measurements {
     pub(crate) traffic: RefCell<Vec<Rc<RefCell<Traffic>>>>,
-    /// No answer to a request before this one is waited for.
+    /// The oldest read whose response any measurement is tracking.
     first_read: Cell<Option<RequestId>>,
     permits: Rc<()>,
     pub(crate) surveys: Surveys,
 }
 
 impl Measurements {
-    /// The right to measure, until it is dropped; none while too many do.
+    /// A permit to measure, released on drop. `None` if too many measurements are running.
     pub(crate) fn permit(&self) -> Option<Rc<()>> {
         (Rc::strong_count(&self.permits) <= MEASUREMENTS_MAX).then(|| Rc::clone(&self.permits))
     }
@@ -52,7 +51,7 @@ impl Measurements {
         traffic
     }
 
-    /// Fits each sample to the rate of requests until now; due each turn.
+    /// Adapts the sampling rates to the request rate so far. Call it in every event-loop iteration.
     pub(crate) fn thin(&self, now: Instant) {
         self.traffic.borrow().iter().for_each(|traffic| traffic.borrow_mut().thin(now));
     }
@@ -61,7 +60,7 @@ impl Measurements {
         self.traffic.borrow_mut().retain(|traffic| Rc::strong_count(traffic) > 1);
     }
 
-    /// Lets the next request be served in a way that is not counted, unless it is part of a sample.
+    /// Tries the fast path `serve`, unless a measurement samples the next request.
     pub(crate) fn unless_sampled<T>(&self, serve: impl FnOnce() -> Option<T>) -> Option<T> {
         let all = self.traffic.borrow();
         let is_sampled = all.iter().any(|traffic| traffic.borrow().next_weight().is_some());
@@ -70,19 +69,20 @@ impl Measurements {
         Some(served)
     }
 
-    /// Due when reads were counted, or their answers.
+    /// Updates `first_read`. Call it after counting reads or their responses.
     pub(crate) fn note_reads(&self) {
         let all = self.traffic.borrow();
         let firsts = all.iter().filter_map(|traffic| traffic.borrow().reads.keys().next().copied());
         self.first_read.set(firsts.min());
     }
 
-    /// All that most answers cost: they come in about the order of their requests, of which few are counted.
+    /// Whether this response may be tracked. This cheap check rules out most, because few reads are tracked
+    /// and responses come roughly in request order.
     pub(crate) fn may_wait_for(&self, id: RequestId) -> bool {
         self.first_read.get().is_some_and(|first| first <= id)
     }
 
-    /// All that a request costs while nobody measures.
+    /// Whether any measurement is running. If none is, this check is a request's only overhead.
     pub(crate) fn is_counting(&self) -> bool {
         !self.traffic.borrow().is_empty()
     }
@@ -98,7 +98,8 @@ pub(crate) enum Grouping {
     Client,
 }
 
-/// The first `depth` folders of a key, or as many as it has: `/a/b/` of `/a/b/c/d`, `/a/` of `/a/b`.
+/// The first `depth` path segments of a key, up to its last slash. At depth 2: `/a/b/` for `/a/b/c/d`, and
+/// `/a/` for `/a/b`.
 pub(super) fn prefix(key: &[u8], depth: usize) -> &[u8] {
     let key = &key[..key.len().min(NAME_BYTES_MAX)];
     let slashes = depth + usize::from(key.starts_with(b"/"));
@@ -122,11 +123,11 @@ pub(crate) struct Load {
     pub(crate) bytes: u64,
     pub(crate) watchers: u64,
     pub(crate) denied: u64,
-    /// Visited keys, as a limit counts them.
+    /// The cost in visited keys, as client limits count it.
     pub(crate) cost: u64,
     /// Operations that it may have had before it got its counter.
     missed: u64,
-    /// Of the operations, by sampling.
+    /// The sampling variance of the number of operations.
     variance: u64,
 }
 
@@ -136,12 +137,12 @@ impl Load {
     }
 }
 
-/// How far a measurement is.
+/// The phase of a measurement.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Phase {
     #[default]
     Requests,
-    /// Its time is over; the watchers behind this one are yet to be counted.
+    /// The period has ended, and the watchers after this one remain to be counted.
     Watchers(Option<Watcher>),
     Done,
 }
@@ -151,27 +152,28 @@ pub(crate) enum Phase {
 pub(crate) struct Traffic {
     pub(crate) phase: Phase,
     pub(crate) loads: BTreeMap<Vec<u8>, Load>,
-    /// Of all names, with a counter or without.
+    /// The total over all names, including evicted ones.
     pub(crate) operations: u64,
-    /// No name without a counter was counted more operations.
+    /// An upper bound on the counted operations of any name that has no counter.
     floor: u64,
     grouping: Grouping,
     began: Instant,
     requests: u64,
-    /// Those of them that were counted.
+    /// The number of sampled requests.
     samples: u64,
-    /// How many requests are passed over for each that is counted.
+    /// The number of requests skipped per sampled one.
     passed_over: u64,
-    /// The most that this ever was.
+    /// The highest value of `passed_over` so far.
     passed_over_max: u64,
-    /// Under which name, and with what weight, an answer will count.
+    /// The name and weight with which each tracked read's response will be counted.
     reads: BTreeMap<RequestId, (Vec<u8>, u64)>,
 }
 
 impl Traffic {
-    /// How far a name's operations may be off; without a counter, how many it may have had. That is the
-    /// sketch's bound and three standard deviations of the sample. These are of the true count, which is
-    /// not known: the upper end of Wilson's interval is at most nine samples further.
+    /// The error bound of a name's operations or, without a counter, an upper bound on them.
+    ///
+    /// It is the sketch's bound plus three standard deviations of the sampling. The deviation depends on the
+    /// unknown true count, so nine samples are added, which covers the upper end of the Wilson interval.
     pub(crate) fn error(&self, load: Option<&Load>) -> u64 {
         let (missed, variance) = load.map_or((self.floor, 0), |load| (load.missed, load.variance));
         missed + 3 * (variance + missed * self.passed_over_max).isqrt() + 9 * self.passed_over_max
@@ -184,7 +186,7 @@ impl Traffic {
         self.passed_over_max = self.passed_over_max.max(self.passed_over);
     }
 
-    /// For how many requests the next one counts; none if it is passed over.
+    /// Returns the next request's weight, or `None` if it is not sampled.
     pub(crate) fn sample(&mut self) -> Option<u64> {
         let weight = self.next_weight();
         self.requests += 1;
@@ -194,13 +196,13 @@ impl Traffic {
 
     fn next_weight(&self) -> Option<u64> {
         let weight = 1 + self.passed_over;
-        // Scrambled, because every n-th request of clients that take turns is the same client's.
+        // Hash the counter: with clients in round robin, every n-th request could be from the same client.
         let mixed = (self.requests + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let mixed = (mixed ^ (mixed >> 31)).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 32;
         (self.phase == Phase::Requests && (mixed * weight) >> 32 == 0).then_some(weight)
     }
 
-    /// Whether names are those of clients; otherwise nobody has to find out who asks.
+    /// Whether requests are grouped by client. Otherwise the caller need not identify the client.
     pub(crate) fn is_by_client(&self) -> bool {
         self.grouping == Grouping::Client
     }
@@ -223,7 +225,7 @@ impl Traffic {
         self.operations += weight;
     }
 
-    /// Counts an operation as denied, in place of what [`Self::count`] took it for.
+    /// Reclassifies an operation that [`Self::count`] has counted as denied.
     pub(crate) fn deny(&mut self, client: &str, access: Access<'_>, weight: u64) {
         let name = self.name(client, access.key);
         let Some(load) = self.loads.get_mut(name) else { return };
@@ -259,7 +261,8 @@ impl Traffic {
         self.loads.entry(name.to_vec()).or_insert(new)
     }
 
-    /// Waits for a read's answer, to count its bytes: for each, as long as no request is passed over.
+    /// Tracks a read to count its response's size: every read under light load, and a fraction while
+    /// sampling.
     fn follow(&mut self, id: RequestId, name: &[u8], weight: u64) {
         let one_in = if weight == 1 { 1 } else { SAMPLES_PER_ANSWER };
         if self.samples.is_multiple_of(one_in) && self.reads.len() < READS_MAX {
@@ -267,7 +270,7 @@ impl Traffic {
         }
     }
 
-    /// A request is answered; `bytes` is asked only if it was counted as a read.
+    /// Counts a response. `bytes` is called only for a tracked read.
     pub(crate) fn count_answer(&mut self, id: RequestId, bytes: impl FnOnce() -> usize) {
         if let Some((name, weight)) = self.reads.remove(&id)
             && let Some(load) = self.loads.get_mut(&name)
@@ -276,7 +279,7 @@ impl Traffic {
         }
     }
 
-    /// What is only watched gets a counter as long as one is free.
+    /// Counts watchers. A name that has only watchers gets a counter only if one is free.
     pub(crate) fn count_watchers(&mut self, client: &str, key: &[u8], watchers: u64) {
         let name = self.name(client, key);
         if let Some(load) = self.loads.get_mut(name) {
@@ -317,7 +320,7 @@ mod tests {
         }
     }
 
-    /// A sixth of a busy second's requests were counted, which cost reads 3 % of their rate.
+    /// The sample must stay small: counting a sixth of the requests cost 3% of the read throughput.
     #[test]
     fn a_second_has_a_few_thousand_samples_and_light_load_is_counted_exactly() {
         for (rate, expected) in
@@ -337,7 +340,7 @@ mod tests {
     #[test]
     fn heavy_names_stand_out_of_many_within_the_error_that_is_told() {
         let mut traffic = Traffic::default();
-        // The period is the sample's own, which is the worst for it.
+        // The keys repeat with the sampling period, which is the worst case.
         for number in 0..320_000 {
             traffic.thin(Instant(number * 17_000));
             let Some(weight) = traffic.sample() else { continue };
@@ -360,7 +363,7 @@ mod tests {
         }
     }
 
-    /// Each read of a sample was followed to its answer, and `top` cost a cluster 2.8 % of its reads.
+    /// Tracking the response of every sampled read cost 2.8% of the read throughput.
     #[test]
     fn few_answers_tell_the_bytes_of_heavy_load_and_all_those_of_light_load() {
         for (rate, answers_max, percent) in [(3_000, 3_000, 0), (100_000, 1_500, 10)] {
@@ -368,7 +371,7 @@ mod tests {
             for number in 0..rate {
                 traffic.thin(Instant(number * 1_000_000_000 / rate));
                 let Some(weight) = traffic.sample() else { continue };
-                // Two keys in turn, which no period of the sample may tell apart.
+                // Two alternating keys, which the sampling must treat equally.
                 let key = [b"a", b"b"][number as usize % 2];
                 traffic.count(RequestId(number), "", Access { key, written: None }, weight);
                 traffic.count_answer(RequestId(number), || {
@@ -383,8 +386,8 @@ mod tests {
         }
     }
 
-    /// A name that was counted before the sample began and then passed over was told with no error at all, and
-    /// one that was never met could have had nothing.
+    /// The error bound must also cover a name that was seen only before sampling started, and one that was
+    /// never sampled.
     #[test]
     fn light_names_are_within_the_error_too() {
         let (mut traffic, mut truth) = (Traffic::default(), BTreeMap::<_, u64>::new());

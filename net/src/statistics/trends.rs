@@ -1,4 +1,4 @@
-//! What no single look can tell: how long a condition has lasted, how the data grows, and what fills it.
+//! Long-term observations: how long a condition has lasted, how fast the data grows, and what uses the space.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,23 +9,23 @@ use quorra_core::time::{Duration, Instant};
 use super::{DiskHang, Sizes};
 
 const HOUR: Duration = Duration::from_secs(3_600);
-/// Whole hours from which growth is told, and that are kept.
+/// The complete hours needed to estimate growth, and the hours that are kept.
 const HOURS_MIN: usize = 3;
 const HOURS_MAX: usize = 48;
 /// Between the end of a scan of the keys and the next one.
 const SCAN_PAUSE: Duration = Duration::from_secs(60);
 const SCAN_DEPTH: usize = 2;
 
-/// What is harmless unless it lasts.
+/// A condition that is a problem only if it persists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Condition {
     Learner,
     SlowDisk,
-    /// To that member.
+    /// The link to this peer is slow.
     SlowLink(MemberId),
 }
 
-/// What a scan of the keys has found, in bytes of present keys and values.
+/// The result of a key scan, in bytes of live keys and values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Usage {
     pub(crate) present: u64,
@@ -33,16 +33,16 @@ pub(crate) struct Usage {
     ended: Instant,
 }
 
-/// Fed once a second.
+/// Long-term observations, updated once a second.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Trends {
-    /// None while there is too little data for anybody to care.
+    /// `None` until a scan has finished, and while there is too little data to need one.
     pub(crate) usage: Option<Usage>,
     /// The members whose disk hangs, by their newest report. This member is among them.
     pub(crate) disk_hangs: BTreeMap<MemberId, DiskHang>,
     scan: Option<Sizes>,
     since: BTreeMap<(MemberId, Condition), Instant>,
-    /// When each hour began, and its least size: what compactions take away again is no growth.
+    /// Each hour's start and minimum data size. The minimum excludes growth that compaction reclaims.
     hours: VecDeque<(Instant, u64)>,
 }
 
@@ -53,7 +53,7 @@ impl Trends {
         self.since = holding.into_iter().map(dated).collect();
     }
 
-    /// Zero if it does not hold.
+    /// How long a condition has held. Zero if it does not hold.
     pub(crate) fn lasted(&self, now: Instant, member: MemberId, condition: Condition) -> Duration {
         self.since.get(&(member, condition)).map_or(Duration::ZERO, |since| now.since(*since))
     }
@@ -68,7 +68,8 @@ impl Trends {
         }
     }
 
-    /// Bytes an hour, if the data grows. The lesser of two halves counts: one import is no trend.
+    /// The growth in bytes per hour, if any. It is the lower rate of the period's two halves, so that a
+    /// single import is not taken for a trend.
     pub(crate) fn growth(&self) -> Option<u64> {
         let last = self.hours.len().checked_sub(2).filter(|last| last + 1 >= HOURS_MIN)?;
         let slope = |from: usize, to: usize| {

@@ -12,7 +12,7 @@ use quorra_core::wal::Found;
 use super::Step;
 use crate::procedures::{Environment, Level, Newcomer, Running};
 
-/// A small file in `member/` that steers a start.
+/// A small file in `member/` that affects how the member starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum RecordFile {
@@ -71,7 +71,7 @@ pub trait Directory {
     /// The WAL segments, the checkpoints, `origin` and `mark`, after syncing each of them.
     fn list(&mut self) -> Result<Vec<Found>, Self::Error>;
 
-    /// A part of one of those. None if it cannot be read.
+    /// Reads part of a listed file. None if it cannot be read.
     fn read(&self, wanted: DiskRead) -> Option<Bytes>;
 
     /// Moves the member to a data directory of its own in one atomic step, and leaves this one empty.
@@ -82,7 +82,7 @@ pub trait Directory {
 /// Checks a running cluster's member list against `--initial-cluster`, and finds this member in it.
 pub type Identify = Box<dyn Fn(&Running) -> Result<MemberId, String>>;
 
-/// Where the initial flags lead a member without data.
+/// The source of the initial cluster for a member without data.
 #[non_exhaustive]
 pub enum Initial<E> {
     /// A discovery service has named the members.
@@ -107,12 +107,12 @@ pub struct Probes {
 /// The process that starts on the directory `D`.
 #[expect(async_fn_in_trait, reason = "a start stays on one thread, so no future must be Send")]
 pub trait Process<D: Directory> {
-    /// Its way to the other members.
+    /// The network access to the other members.
     type Environment: Environment;
-    /// Why it cannot go on.
+    /// A fatal error of the process.
     type Error: From<D::Error>;
 
-    /// Both clocks.
+    /// The monotonic time and the wall-clock time.
     fn now(&self) -> Now;
 
     /// The time from which the number of this start is derived.

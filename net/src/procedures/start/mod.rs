@@ -44,7 +44,7 @@ pub use self::requests::Promotion;
 use super::Level;
 use crate::arbitration;
 
-/// The flags that steer every start. [`Process::initial`] has those of a first start.
+/// The flags that affect every start. [`Process::initial`] has those of a first start.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Flags {
@@ -139,7 +139,7 @@ pub async fn start<D: Directory, P: Process<D>>(
     if facts.is_removed && (is_forced || is_first) {
         directory.records().remove(RecordFile::Removed).map_err(P::Error::from)?;
     }
-    // This reserves the space for a verdict. A disk that is already full stops no start.
+    // This reserves the space for a verdict. A full disk must not prevent the start.
     if let Err(error) = records::store_history(&mut directory.records(), &facts.record) {
         process
             .log(Level::Warning, &format!("cannot reserve space in the data directory: {error}"));

@@ -13,7 +13,8 @@ use crate::arbitration::Record;
 pub const LAYOUT_VERSION: u64 = 2;
 /// The same layout, with a history that has yielded. Releases before 0.4.0 would serve it, and refuse this.
 pub const YIELDED_LAYOUT_VERSION: u64 = 3;
-/// So much white space follows the record in `history`, so that verdicts fit there on a full disk.
+/// The padding after the record in `history`. It reserves space, so that a verdict can be written on a full
+/// disk.
 const RESERVED_BYTES: usize = 16 << 10;
 
 /// The fields of `layout`. They are all null if the file is missing or damaged.
@@ -121,7 +122,7 @@ pub fn store_removal<F: RecordFiles>(files: &mut F) -> Result<(), F::Error> {
     files.replace(RecordFile::Removed, "The cluster has removed this member.\n")
 }
 
-/// Counts a start.
+/// Stores the incarnation of this start.
 ///
 /// # Errors
 /// If the disk fails.

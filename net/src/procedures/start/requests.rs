@@ -12,7 +12,8 @@ use crate::procedures::{
 };
 
 impl Probes {
-    /// Those of a member without data that waits for its peers. If it would bootstrap, it tells them so.
+    /// The probe responses of a member that has no data and waits for its peers. They include the IDs with
+    /// which it would bootstrap, if it would.
     #[must_use]
     pub fn of_newcomer(newcomer: &Newcomer) -> Self {
         let Bootstrap { cluster, member, .. } = newcomer.intended();
