@@ -1,4 +1,4 @@
-//! One member's part: it remembers what it has heard, applies the decisions, and keeps its record.
+//! One member's arbitration: it tracks announcements, applies the decisions, and maintains its record.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ const LISTEN_TIME: Duration = Duration::from_secs(2);
 const SILENCE: Duration = Duration::from_secs(4);
 /// Two histories that still serve after so long are reported.
 const DECISION_TIME: Duration = Duration::from_secs(3);
-/// A member that has yielded soon exits. `doctor` shows its way back for so long.
+/// A member that has yielded soon exits. `doctor` keeps showing how to rejoin it for this long.
 const REPORT_TIME: Duration = Duration::from_secs(600);
 const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(2);
@@ -76,7 +76,8 @@ impl Arbiter {
         if replica.standing().is_final() {
             record.describe(Profile::of(replica).id);
         }
-        // A victory that version 0.4.0 has guessed must not outweigh a proof.
+        // Drop verdicts in this history's favor that version 0.4.0 reached by heuristics. They must not
+        // outweigh a proof.
         record.disputes.retain(|it| it.is_lost() || it.verdict.is_operators());
         record.awaits_confirmation |= settings.join.is_none()
             && replica.standing().is_restored()
@@ -106,8 +107,8 @@ impl Arbiter {
         self.service() != Service::Serving
     }
 
-    /// Whether it must change no data as a leader. Its peers do not share a guess of version 0.4.0, and
-    /// their clients need leases to expire.
+    /// Whether this member must not change data as the leader. A heuristic verdict of version 0.4.0 is exempt
+    /// while peers still serve, because their clients need leases to expire.
     pub(crate) fn is_frozen(&self) -> bool {
         self.is_withdrawn() && !(self.has_serving_peer && self.record.has_only_guessed())
     }
@@ -130,7 +131,8 @@ impl Arbiter {
         (self.listens_until.is_some() || self.record.was_suspended).then_some(self.next_review)
     }
 
-    /// Takes what the links have heard, decides, and gives them this member's announcement.
+    /// Processes the received announcements, decides whether to serve, and updates this member's
+    /// announcement.
     pub(crate) fn advance(&mut self, now: Instant, replica: &Replica, links: &mut Links) {
         self.next_review = now + REVIEW_INTERVAL;
         self.listens_until.take_if(|until| *until <= now);
@@ -221,7 +223,7 @@ impl Arbiter {
         }
         let is_running = theirs.service == Service::Serving
             && it.announcement.quorum_silence().is_some_and(|ago| ago < now.since(self.started));
-        // Without any key, a member has to believe those that call in its cluster's name.
+        // Without a key, a member must trust callers that present its cluster ID.
         let is_believed = it.is_trusted || !(links.has_key() || links.has_confirmed());
         match it.announcement.listed(replica.id()).is_some_and(|own| own.has_started) {
             true if it.is_trusted => links.reject_history(now, theirs.root()),
@@ -238,13 +240,13 @@ impl Arbiter {
             sighting.pauses = None;
             let Encounter { announcement: ref theirs, route, is_trusted } = sighting.encounter;
             let is_same_cluster = theirs.profile.cluster == own.cluster;
-            // Until this member knows its history, each one of its cluster may be that.
+            // Until this member knows its history, any history with the same cluster ID could be its own.
             let is_undecidable = is_same_cluster && !own.standing.is_final();
             if !sighting.is_current(now) || is_undecidable || !(is_trusted || believes_callers) {
                 continue;
             }
             if theirs.profile.id == own.id {
-                // A copy of a member can call too, with verdicts from a drill.
+                // The caller may run on a copy of a member's data, with verdicts from a recovery drill.
                 if is_trusted && !matches!(route, Route::Call(_)) {
                     self.has_serving_peer |=
                         route == Route::Link && theirs.profile.service == Service::Serving;
@@ -328,7 +330,7 @@ impl Arbiter {
     }
 }
 
-/// Takes over a peer's proofs and its operator's decisions, but no guess of version 0.4.0.
+/// Adopts a peer's proven verdicts and operator decisions, but not the heuristic verdicts of version 0.4.0.
 fn adopt_verdicts(record: &mut Record, peer: &Announcement) {
     for dispute in &peer.disputes {
         if dispute.verdict.is_operators() {

@@ -18,9 +18,10 @@ pub(super) enum Decision {
 /// Why a member pauses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cause {
-    /// The other side counts this one as its own, and has a quorum.
+    /// The other history regards this side's members as its own, and has a quorum.
     Quorum,
-    /// It counts this one as its own, both began empty, and this one has fewer writes.
+    /// The other history regards this side's members as its own, both began empty, and this side has fewer
+    /// writes.
     FewerWrites,
     /// This cluster is unused, and the host of one of its initial members holds keys.
     KeysOnInitialMember,

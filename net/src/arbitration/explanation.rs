@@ -1,10 +1,10 @@
-//! A meeting of two histories in the operator's words, for the log and for `doctor`.
+//! Explains a conflict between two histories to the operator, in the log and in `doctor`.
 
 use super::Record;
 use super::decision::Cause;
 use super::profile::{Announcement, Profile, Service};
 
-/// What has come of a meeting.
+/// The outcome of a conflict between two histories.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     /// This member serves no clients.
@@ -23,7 +23,7 @@ pub struct Explanation {
     pub summary: String,
     /// Which side holds what, and the reason for the decision.
     pub evidence: String,
-    /// The ways out, with their commands.
+    /// The operator's options, with their commands.
     pub advice: String,
     pub(crate) outcome: Outcome,
     /// The other history has lost, and is no longer heard.

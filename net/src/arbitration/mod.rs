@@ -1,4 +1,4 @@
-//! Leaves one writer when two [histories](quorra_core::history) meet.
+//! Resolves a split brain: when two [histories](quorra_core::history) meet, only one should accept writes.
 //!
 //! Each peer handshake carries an *announcement* of both members. A member that hears another history
 //! serves on, pauses or stops (module `decision`).
@@ -35,7 +35,7 @@ pub(crate) use self::explanation::Outcome;
 pub(crate) use self::profile::{Announcement, Evidence, Profile};
 pub use self::record::{CorruptRecord, DISPUTES_MAX, Record};
 
-/// What a start finds, and its flags.
+/// The stored state and the flags with which a member starts.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Settings {

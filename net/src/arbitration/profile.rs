@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::record::{DISPUTES_MAX, Dispute};
 
-/// So many members are announced, and so many removed ones.
+/// The limit on the members in an announcement, and separately on the removed members.
 pub(super) const MEMBERS_MAX: usize = 64;
 /// Longer names and URLs are cut.
 const TEXT_CHARS_MAX: usize = 256;
@@ -21,9 +21,9 @@ const URLS_MAX: usize = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Service {
     Serving,
-    /// Not while another history keeps responding or calling.
+    /// Paused while another history keeps responding or calling.
     Suspended,
-    /// Not until an operator decides otherwise.
+    /// Stopped until an operator decides otherwise.
     Yielded,
 }
 
@@ -126,7 +126,7 @@ impl Profile {
         profile
     }
 
-    /// The history that drew the cluster key. A forced start keeps the key.
+    /// The history that generated the cluster key. A forced start keeps the key.
     pub(crate) fn root(&self) -> HistoryId {
         match self.standing.stage {
             Stage::Member { root, .. } => root.id(),
@@ -173,7 +173,7 @@ pub(crate) struct Evidence {
     pub(super) members: Vec<Listed>,
     /// The members that the sender has heard of in another history come first.
     pub(crate) removed: Vec<MemberId>,
-    /// Of both APIs.
+    /// The number of v2 and v3 key writes.
     pub(super) writes: u64,
     pub(super) holds_keys: bool,
     /// See [`Record::successors`](super::Record::successors).

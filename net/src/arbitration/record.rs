@@ -14,8 +14,8 @@ use super::profile::Profile;
 /// How many other histories a member keeps track of.
 pub const DISPUTES_MAX: usize = 8;
 
-/// Why a history has yielded. Version 0.4.0 guessed the first four. Its guesses bind only the member that
-/// has stored them.
+/// Why a history has yielded. Version 0.4.0 chose among the first four by heuristics. Such a *guess* binds
+/// only the member that has stored it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Reason {
     FewerVoters,

@@ -32,11 +32,11 @@ pub fn health_key(key: &str) -> String {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Keys {
-    /// Lists it for consumers.
+    /// The key that lists the instance for consumers.
     pub record: String,
-    /// Says why it is not listed.
+    /// The key that says why the instance is not listed.
     pub status: String,
-    /// Keeps it from being listed.
+    /// The key that keeps the instance from being listed.
     pub drain: String,
 }
 

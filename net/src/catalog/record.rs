@@ -201,14 +201,14 @@ struct Fields {
 }
 
 impl Record {
-    /// One that is not drainable.
+    /// A record that is not drainable.
     #[must_use]
     pub fn new(address: Address, metadata: Metadata) -> Self {
         Self { address, metadata, is_drainable: false, has_legacy_metadata: false }
     }
 
     /// # Errors
-    /// A reader would skip it.
+    /// If the metadata is invalid or the record is too large, so that readers would skip it.
     pub fn encode(&self) -> Result<String, Invalid> {
         check_metadata(&self.metadata)?;
         let mut meta = (!self.metadata.is_empty()).then(|| Value::from_iter(self.metadata.clone()));

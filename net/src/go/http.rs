@@ -1,4 +1,4 @@
-//! What `net/http` answers and where it sends whom, for requests that never reach a handler.
+//! The errors and redirects of Go's `net/http`, for requests that never reach a handler.
 
 use std::borrow::Cow;
 
@@ -13,17 +13,17 @@ pub(crate) fn plain_error(status: u16, text: &str) -> Response {
         .with("X-Content-Type-Options", &b"nosniff"[..])
 }
 
-/// What an unknown path is answered.
+/// The response for an unknown path.
 pub(crate) fn not_found() -> Response {
     plain_error(404, "404 page not found")
 }
 
-/// What a method is answered that is not among `allowed` (joined by commas, without blanks).
+/// The response for a method that is not in `allowed`, a comma-separated list without spaces.
 pub(crate) fn method_not_allowed(allowed: &'static str) -> Response {
     plain_error(405, "Method Not Allowed").with("Allow", allowed.as_bytes())
 }
 
-/// What Go's server answers to a target that is no URL.
+/// Go's response to a request target that is not a valid URL.
 pub(crate) fn bad_request() -> Response {
     Response::new(400, &b"400 Bad Request"[..])
         .with("Content-Type", &b"text/plain; charset=utf-8"[..])
@@ -49,8 +49,8 @@ pub fn decoded(path: &[u8]) -> Option<Cow<'_, [u8]>> {
     Some(Cow::Owned(plain))
 }
 
-/// Where a path leads that is not clean: Go's `path.Clean`, a trailing slash kept. None if it is
-/// clean, which is seen without allocating.
+/// Go's `path.Clean`, but keeping a trailing slash. Returns `None`, without allocating, if the path is
+/// already clean.
 pub(crate) fn cleaned(path: &[u8]) -> Option<Vec<u8>> {
     let inner = path.strip_prefix(b"/").unwrap_or(path);
     let dots = |name: &[u8]| matches!(name, b"." | b"..");
@@ -69,8 +69,10 @@ pub(crate) fn cleaned(path: &[u8]) -> Option<Vec<u8>> {
     Some(out)
 }
 
-/// Go's redirect to a clean path. What etcd 3.7 serves goes there as it was asked, changes too; who is sent
-/// on by 3.4 goes on with a GET.
+/// Go's redirect to a clean path.
+///
+/// A v3 path gets 307, as in etcd 3.7, which preserves the method and body. Others get 301, as in etcd 3.4,
+/// after which clients send a GET.
 pub(crate) fn moved(request: &Request, clean: &[u8]) -> Response {
     let mut location = escaped(clean);
     if let Some(query) = request.query.as_ref().filter(|query| !query.is_empty()) {

@@ -1,16 +1,15 @@
-//! What `encoding/json` says of a text that is no JSON.
+//! The syntax error messages of Go's `encoding/json`.
 //!
-//! The reader of this server knows as well that something is wrong, but has other words for it.
-//! So a text that it refused is gone through once more, by the rules and in the words of Go's
-//! scanner; nothing of it is kept but what is open.
+//! This server's parser words its errors differently. So input that it has rejected is scanned again with the
+//! rules and messages of Go's scanner. The scan keeps only the stack of open containers.
 
 use super::quoted;
 
-/// What is open at most; Go's limit.
+/// Go's limit on the nesting depth.
 const DEPTH_MAX: usize = 10_000;
 const UNEXPECTED_END: &str = "unexpected end of JSON input";
 
-/// What is wrong with a text as JSON. None if nothing is.
+/// Go's syntax error for this text, or `None` if it is valid JSON.
 pub(crate) fn complaint(text: &[u8]) -> Option<String> {
     Scanner { rest: text, open: Vec::new() }.document().err()
 }
@@ -29,7 +28,7 @@ enum Due {
     FirstName,
     Name,
     Colon,
-    /// What may stand behind a value.
+    /// A comma or a closing bracket after a value.
     Separator,
 }
 
@@ -164,7 +163,7 @@ impl Scanner<'_> {
         if fits(byte) { Ok(()) } else { Err(invalid(byte, context)) }
     }
 
-    /// The next byte inside a token. At the end it is a blank, as if one were behind the text.
+    /// The next byte of a token. As in Go, the end of input reads as a space.
     fn next(&mut self) -> u8 {
         let Some((byte, rest)) = self.rest.split_first() else { return b' ' };
         self.rest = rest;
@@ -185,7 +184,7 @@ impl Scanner<'_> {
     }
 }
 
-/// Go takes a byte for a character here.
+/// Formats the error as Go does, which treats the single byte as a code point.
 fn invalid(byte: u8, context: &str) -> String {
     let character = match byte {
         b'\'' => r"\'".to_owned(),

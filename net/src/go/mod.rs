@@ -1,5 +1,5 @@
-//! What Go's standard library says in etcd's place, word for word: of bad input, and to requests that
-//! no handler sees.
+//! Reproduces the exact messages that etcd inherits from Go's standard library, for bad input and for
+//! requests that reach no handler.
 
 pub mod http;
 pub(crate) mod json;

@@ -1,4 +1,4 @@
-//! What `net/url` makes of a URL, as far as addresses of members go.
+//! Go's `net/url` parser, as far as member URLs need it.
 
 use super::quoted;
 
@@ -16,7 +16,7 @@ pub(crate) struct Url<'a> {
 /// Takes a URL apart.
 ///
 /// # Errors
-/// What Go says of one that is none.
+/// Go's error message for an invalid URL.
 pub(crate) fn parse(whole: &str) -> Result<Url<'_>, String> {
     let (text, fragment) = cut(whole, '#');
     let reason = |reason: String| format!("parse {}: {reason}", quoted(text.as_bytes()));
@@ -80,8 +80,8 @@ fn check_authority(authority: &str) -> Result<(), String> {
     check_escapes(host, true)
 }
 
-/// Whether every percent sign begins an escape, which in a host stands for a byte beyond ASCII, and
-/// whether a host has only such characters as hosts have.
+/// Checks that every `%` starts a valid escape. A host may contain only host characters, and may escape only
+/// non-ASCII bytes and `%`.
 fn check_escapes(text: &str, is_host: bool) -> Result<(), String> {
     let bytes = text.as_bytes();
     for (place, byte) in bytes.iter().enumerate() {

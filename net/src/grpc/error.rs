@@ -1,26 +1,26 @@
-//! What can be wrong with a message, in the words of grpc-go.
+//! Message framing errors, in grpc-go's wording.
 
 use super::{Code, Status};
 
-/// Why a message is not read. The call ends.
+/// Why a message cannot be read. The call fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MessageError {
     /// The compressed flag is set, but no encoding was agreed on.
     Compressed,
-    /// The flag is neither set nor clear.
+    /// The compression flag is neither 0 nor 1.
     Flag(u8),
-    /// It is packed, and what is in it is not readable.
+    /// The message cannot be decompressed.
     Damaged,
-    /// It is longer than allowed when it is unpacked.
+    /// The decompressed message exceeds the size limit.
     UnpackedTooLong {
-        /// The bound.
+        /// The size limit.
         bytes_max: usize,
     },
     /// The message is longer than allowed.
     TooLong {
         /// Its length.
         bytes: usize,
-        /// The bound.
+        /// The size limit.
         bytes_max: usize,
     },
     /// The client ended the call before its first message.

@@ -1,7 +1,7 @@
-//! Messages packed with gzip, the one encoding that etcd speaks.
+//! Decompression of gzip messages, the only compression that etcd supports.
 //!
-//! A client packs whichever messages it likes, and takes packed and plain ones in answer. It gets plain ones: packing
-//! takes longer than all else that is done for an answer, and everybody would wait for it.
+//! Compression is chosen per message, and clients accept both forms. Responses are never compressed: that
+//! would take longer than all other work for a response, and would stall the event loop.
 
 use std::cell::Cell;
 use std::io::{self, Read};
@@ -14,16 +14,17 @@ use crate::http::Request;
 
 /// Its name in `grpc-encoding`.
 pub const NAME: &str = "gzip";
-/// How much may be read beyond what has come of it: bytes that unpack to nothing are work for nothing.
+/// How far the consumed input may exceed the output. This limits the CPU spent on input that decompresses to
+/// nothing.
 const BARREN_BYTES_MAX: usize = 64 << 10;
 
-/// Whether it is a call whose client packs its messages.
+/// Whether this is a gRPC call with `grpc-encoding: gzip`.
 #[must_use]
 pub fn is_spoken_by(request: &Request) -> bool {
     request.rpc && request.headers.first("grpc-encoding") == Some(NAME.as_bytes())
 }
 
-/// Unpacks a message, as far as it may be long.
+/// Decompresses a message. Fails if the result exceeds `bytes_max`.
 pub(super) fn unpack(packed: &[u8], bytes_max: usize) -> Result<Bytes, MessageError> {
     let allowed = Cell::new(BARREN_BYTES_MAX);
     let mut decoder = GzDecoder::new(Rationed { rest: packed, allowed: &allowed });
@@ -41,7 +42,7 @@ pub(super) fn unpack(packed: &[u8], bytes_max: usize) -> Result<Bytes, MessageEr
     }
 }
 
-/// Bytes of which only so many may be read.
+/// A reader that fails when its byte allowance is used up.
 struct Rationed<'a> {
     rest: &'a [u8],
     allowed: &'a Cell<usize>,
@@ -116,7 +117,7 @@ pub(crate) mod tests {
             damaged[place] ^= 1;
             assert_eq!(read(&damaged, 60_000), Err(MessageError::Damaged), "{place}");
         }
-        // Empty blocks without end: a head, and then `stored, of length 0` again and again.
+        // A gzip header, followed by many empty stored blocks.
         let head = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff];
         let barren = framed(&[&head[..], &[0, 0, 0, 0xff, 0xff].repeat(200_000)].concat());
         assert_eq!(read(&barren, 2_000_000), Err(MessageError::Damaged));

@@ -5,14 +5,16 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use super::error::MessageError;
 use super::gzip;
 
-/// What stands in front of each message: a flag, and the length.
+/// The size of a message's prefix: the compression flag and the length.
 pub const PREFIX_BYTES: usize = 5;
 /// The room for an incomplete message grows by this many times what has arrived. With doubling, a large
 /// message would be copied twice more.
 const GROWTH: usize = 8;
 
-/// Appends the prefix of a message of this length. One of 4 GiB or more has none that is right; but no
-/// client takes half as much, and each ends the call as soon as it reads of it.
+/// Appends the prefix of a message of this length.
+///
+/// A length of 4 GiB or more is clamped. That is harmless: no client accepts even half as much, so it fails
+/// the call when it reads the prefix.
 pub fn put_prefix(out: &mut BytesMut, bytes: usize) {
     out.put_u8(0);
     out.put_u32(u32::try_from(bytes).unwrap_or(u32::MAX));
@@ -24,19 +26,19 @@ pub fn put_prefix(out: &mut BytesMut, bytes: usize) {
 #[derive(Debug, Default)]
 pub struct MessageReader {
     pending: BytesMut,
-    /// The client may pack its messages.
+    /// The client may compress its messages.
     packed: bool,
     unpacked_bytes: usize,
 }
 
 impl MessageReader {
-    /// Reads what a client sends that may pack its messages.
+    /// A reader that also accepts gzip-compressed messages.
     #[must_use]
     pub fn packed() -> Self {
         Self { packed: true, ..Self::default() }
     }
 
-    /// How many bytes were unpacked since this was asked last, and to how many: work that the wire does not show.
+    /// Returns and resets the decompression work: its input bytes plus its output bytes.
     pub fn take_unpacked_bytes(&mut self) -> usize {
         std::mem::take(&mut self.unpacked_bytes)
     }
@@ -47,7 +49,7 @@ impl MessageReader {
         self.pending.len()
     }
 
-    /// How many bytes the message still needs that has begun; none if none has.
+    /// The bytes still needed to complete the current message. Zero between messages.
     #[must_use]
     pub fn missing_bytes(&self) -> usize {
         let whole = match self.pending.first_chunk::<PREFIX_BYTES>() {
@@ -58,7 +60,7 @@ impl MessageReader {
         whole.saturating_sub(self.pending.len())
     }
 
-    /// Reads bytes and hands over every message that they complete.
+    /// Consumes `bytes`, and calls `message` for each message that they complete.
     ///
     /// # Errors
     /// The call's messages cannot be read any further.
@@ -87,7 +89,8 @@ impl MessageReader {
         let gathered = self.pending.len();
         while let Some(prefix) = Prefix::read(&self.pending, bytes_max, self.packed)? {
             if self.pending.len() < prefix.end() {
-                // No room is made for what is only announced: that takes five bytes to say.
+                // Do not allocate for the declared length: a client can claim a large one with only five
+                // bytes.
                 break;
             }
             let mut whole = self.pending.split_to(prefix.end());
@@ -98,7 +101,7 @@ impl MessageReader {
             });
         }
         if self.pending.len() < gathered {
-            // What is left would keep the memory of the messages before it, for as long as the call lasts.
+            // Copy the remainder, or it would keep the earlier messages' buffer alive for the whole call.
             self.pending = BytesMut::from(&self.pending[..]);
         }
         Ok(())
@@ -111,7 +114,7 @@ impl MessageReader {
     }
 }
 
-/// What stands in front of a message.
+/// A message's decoded prefix.
 struct Prefix {
     packed: bool,
     bytes: usize,
@@ -191,7 +194,8 @@ mod tests {
         );
     }
 
-    /// Each open stream kept its longest message, uncounted: 535 of one stranger ended the member.
+    /// Regression test: each stream kept the buffer of its longest message outside the memory budget, so one
+    /// client could exhaust the member's memory.
     #[test]
     fn a_message_that_was_read_leaves_nothing_behind() {
         for behind in [0, 1, PREFIX_BYTES + 1] {

@@ -1,8 +1,8 @@
-//! What gRPC adds to HTTP/2: messages with a prefix, a status behind the answer, a time limit.
+//! What gRPC adds to HTTP/2: length-prefixed messages, a status in the trailers, and a timeout.
 //!
-//! A call is a POST to `/service/Method` whose body is a sequence of messages, each behind five
-//! bytes: a flag for compression and the length. The answer's HTTP status is always 200; what came
-//! of the call stands in the trailers. Messages may be packed with gzip; any other encoding is refused by name.
+//! A call is a POST to `/service/Method` whose body is a sequence of messages. Each has a five-byte prefix: a
+//! compression flag and the length. The HTTP status is always 200, and the call's result is in the trailers.
+//! Requests may be compressed with gzip. Any other encoding is refused.
 
 mod error;
 pub mod gzip;
@@ -19,20 +19,20 @@ use bytes::Bytes;
 
 use crate::http::{Body, Response};
 
-/// The content type of every answer, and the beginning of every request's.
+/// The content type of every response, and the prefix of every request's content type.
 pub const CONTENT_TYPE: &str = "application/grpc";
 
-/// What is refused for its number, by whichever part counts it. etcd gives it no code of its own.
+/// The error message of every layer that sheds load. etcd has no specific status code for it.
 pub(crate) const TOO_MANY_REQUESTS: &str = "etcdserver: too many requests";
 
-/// Whether a request of this content type is a call: gRPC's, alone or with a subtype behind it.
+/// Whether this is gRPC's content type, optionally with a subtype or parameters.
 #[must_use]
 pub fn is_content_type(value: &[u8]) -> bool {
     let rest = value.strip_prefix(CONTENT_TYPE.as_bytes());
     rest.is_some_and(|rest| matches!(rest.first(), None | Some(b'+' | b';')))
 }
 
-/// The answer to a call that succeeded; the body holds messages with their prefixes.
+/// A successful response. The body must consist of length-prefixed messages.
 #[must_use]
 pub fn respond(body: Body) -> Response {
     Response {

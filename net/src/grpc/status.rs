@@ -1,4 +1,4 @@
-//! What came of a call.
+//! The gRPC status of a call.
 
 use std::borrow::Cow;
 
@@ -53,7 +53,7 @@ impl Code {
         "Unauthenticated",
     ];
 
-    /// The code as it is written.
+    /// The code as a decimal string.
     #[must_use]
     pub fn digits(self) -> &'static str {
         const DIGITS: [&str; 17] = [
@@ -63,7 +63,7 @@ impl Code {
         DIGITS[self as usize]
     }
 
-    /// Reads what [`Code::digits`] has written; what is no code is unknown.
+    /// Parses the output of [`Code::digits`]. Anything else becomes `Unknown`.
     pub(crate) fn read(digits: &[u8]) -> Self {
         const ALL: [Code; 17] = [
             Code::Ok,
@@ -94,7 +94,7 @@ impl Code {
 pub struct Status {
     /// Never [`Code::Ok`].
     pub code: Code,
-    /// For people, and for clients that compare texts.
+    /// The error message. Some clients match its exact text.
     pub message: Cow<'static, str>,
 }
 
@@ -108,7 +108,7 @@ impl Status {
     /// Reads the trailers of a call, for a client: the values of `grpc-status` and `grpc-message`.
     ///
     /// # Errors
-    /// What they say, unless the call has succeeded.
+    /// The call's status, unless it is OK.
     pub fn read(code: &[u8], message: &[u8]) -> Result<(), Self> {
         match Code::read(code) {
             Code::Ok => Ok(()),
@@ -116,7 +116,7 @@ impl Status {
         }
     }
 
-    /// The trailers that say so.
+    /// The trailers that carry this status.
     #[must_use]
     pub fn trailers(&self) -> Vec<(&'static str, Bytes)> {
         vec![
@@ -125,7 +125,7 @@ impl Status {
         ]
     }
 
-    /// The answer that says so and nothing else (trailers-only).
+    /// A trailers-only response with this status.
     #[must_use]
     pub fn response(&self) -> Response {
         let mut response = Response::new(200, Bytes::new())
@@ -135,7 +135,7 @@ impl Status {
     }
 }
 
-/// A message as a header's value: what is not printable ASCII, and `%`, as `%XX`.
+/// Encodes a `grpc-message`: `%` and all bytes that are not printable ASCII become `%XX`.
 fn percent_encoded(message: &str) -> Bytes {
     let plain = |byte: u8| (0x20..0x7f).contains(&byte) && byte != b'%';
     if message.bytes().all(plain) {
@@ -152,7 +152,7 @@ fn percent_encoded(message: &str) -> Bytes {
     encoded.into()
 }
 
-/// The message of a header's value; a `%` that begins no byte stays as it is.
+/// Decodes a `grpc-message`. A `%` that starts no valid escape is kept.
 fn percent_decoded(value: &[u8]) -> String {
     let mut message = Vec::with_capacity(value.len());
     let mut rest = value;

@@ -1,4 +1,4 @@
-//! The time that a client gives a call.
+//! The `grpc-timeout` header.
 
 use quorra_core::time::Duration;
 

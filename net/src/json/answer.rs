@@ -1,4 +1,4 @@
-//! The store's answers as JSON.
+//! Encodes the store's responses as JSON.
 
 use std::ops::Range;
 
@@ -9,7 +9,7 @@ use super::object::{Object, put_base64};
 use crate::http::Body;
 use crate::proto::{Header, PieceWriter, Place};
 
-/// What the frame of an answer takes, and a record beside its key and value, about.
+/// The estimated overhead of a response, and of each record beyond its key and value.
 const FRAME_BYTES: usize = 128;
 
 /// Encodes an answer with this header.
@@ -20,7 +20,7 @@ pub fn answer(header: &Header, answer: Answer) -> Body {
     writer.finish(None)
 }
 
-/// How long an answer will be, about.
+/// Estimates the encoded size of a response.
 fn about_bytes(answer: &Answer) -> usize {
     match answer {
         Answer::Range(range) => records_bytes(&range.records, range.detail),
@@ -106,7 +106,7 @@ pub(super) fn put_header(out: &mut BytesMut, header: &Header) {
     object.close();
 }
 
-/// A number behind other fields.
+/// Appends a count, unless it is zero, to an object that already has fields.
 fn put_count(out: &mut BytesMut, name: &str, count: u64) {
     if count > 0 {
         out.put_slice(format!(",\"{name}\":\"{count}\"").as_bytes());

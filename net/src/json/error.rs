@@ -1,4 +1,4 @@
-//! How the gateway tells that a call has failed.
+//! The gateway's error responses.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -17,7 +17,7 @@ pub fn error(status: &Status) -> Bytes {
     out.freeze()
 }
 
-/// An error behind the answers of a stream, as a line.
+/// The error line that ends a streamed response.
 #[must_use]
 pub fn stream_error(status: &Status) -> Bytes {
     let mut out = BytesMut::from(&b"{\"error\":"[..]);

@@ -15,16 +15,16 @@ use serde::de::{
 
 use crate::proto::schema::Enumeration;
 
-/// An error quotes so much of a text; no number is as long.
+/// An error quotes at most this much of a string. No valid number is longer.
 const QUOTED_BYTES_MAX: usize = 256;
 
-/// Refuses a text where none belongs. Serde's own error would quote all of it, with escapes.
+/// The error for an unexpected string. Serde's own would quote and escape the whole string, however long.
 pub(super) fn no_text<T, E: Error>(text: &str, expected: &dyn Expected) -> Result<T, E> {
     let quoted = &text[..text.floor_char_boundary(QUOTED_BYTES_MAX)];
     Err(E::invalid_type(Unexpected::Str(quoted), expected))
 }
 
-/// A truth or a number, which may not be given as text.
+/// A boolean or a number that may not be given as a string.
 #[derive(Default)]
 pub(super) struct Scalar<T>(pub(super) T);
 
@@ -87,7 +87,7 @@ impl<'de> Deserialize<'de> for Name<'de> {
     }
 }
 
-/// A 64-bit number: as a number, or as text that is the JSON of one.
+/// A 64-bit integer, given as a JSON number or as a string that contains one.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Number<T>(pub(super) T);
 
@@ -134,7 +134,7 @@ where
     }
 }
 
-/// The integer that a number is, if it is one and there is such a value.
+/// Converts a float to `T`, if it is integral and in range.
 fn integer<T: TryFrom<i64> + TryFrom<u64>>(number: f64) -> Option<T> {
     const BEYOND_I64: f64 = (1_u64 << 63) as f64;
     if number.fract() != 0.0 || !(-BEYOND_I64..2.0 * BEYOND_I64).contains(&number) {
@@ -146,14 +146,14 @@ fn integer<T: TryFrom<i64> + TryFrom<u64>>(number: f64) -> Option<T> {
     }
 }
 
-/// As in Go, nobody looks at the bits behind the last byte.
+/// As in Go, the unused bits after the last byte are ignored.
 const BASE64: GeneralPurposeConfig = GeneralPurposeConfig::new()
     .with_decode_allow_trailing_bits(true)
     .with_decode_padding_mode(DecodePaddingMode::RequireCanonical);
 const STANDARD: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, BASE64);
 const URL_SAFE: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, BASE64);
 
-/// Decodes either alphabet, with its padding or without (3.7).
+/// Decodes standard or URL-safe base64, with or without padding, as etcd 3.7 does.
 fn decode(text: &str) -> Result<Vec<u8>, DecodeError> {
     let engine = if text.contains(['-', '_']) { &URL_SAFE } else { &STANDARD };
     let missing = match text.len() % 4 {
@@ -200,7 +200,7 @@ impl<'de> Deserialize<'de> for Base64 {
     }
 }
 
-/// What failed to be decoded as one line, as several.
+/// Retries a failed decode with the line breaks removed.
 fn decode_lines(text: &str, error: DecodeError) -> Result<Vec<u8>, DecodeError> {
     if !text.contains(['\r', '\n']) {
         return Err(error);
@@ -208,8 +208,7 @@ fn decode_lines(text: &str, error: DecodeError) -> Result<Vec<u8>, DecodeError> 
     decode(&text.replace(['\r', '\n'], ""))
 }
 
-/// Reads the number of an enum's value, given by name or number; none for a name of a later
-/// release (3.7).
+/// Reads an enum value by name or number. An unknown name gives `None`, because etcd 3.7 ignores it.
 pub(super) struct Enum(pub(super) &'static Enumeration);
 
 impl Visitor<'_> for Enum {

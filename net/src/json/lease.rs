@@ -30,7 +30,7 @@ pub fn lease(header: &Header, lease: Lease) -> Body {
     writer.finish(None)
 }
 
-/// See [`crate::proto::WriteRecord`]: none has a value.
+/// A [`crate::proto::WriteRecord`] that writes only the key.
 fn put_key(out: &mut BytesMut, record: &Record, place: Place, _: Range<usize>) {
     if !place.first {
         out.put_u8(b',');
@@ -72,7 +72,7 @@ mod tests {
         String::from_utf8(bytes.to_vec()).expect("JSON is text")
     }
 
-    /// A hundred thousand of them were written in one step, and everybody else waited.
+    /// Encoding 100,000 leases at once would stall the event loop.
     #[test]
     fn many_leases_are_written_as_they_are_taken() {
         let header = Header { revision: 5, ..Header::default() };

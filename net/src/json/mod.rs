@@ -1,12 +1,12 @@
 //! The messages of etcd's v3 API as JSON (proto3's mapping, as etcd 3.5's gateway speaks it).
 //!
-//! Reading and writing are streams: no tree of values is built. What is read may name fields in
-//! either form (`range_end`, `rangeEnd`), give 64-bit numbers as text or as numbers and enums by
-//! name or number; unknown fields are passed over and null is absent. What is written has names
-//! with underscores, 64-bit numbers as text and bytes as padded base64, and leaves zeros out.
+//! Both directions are streaming, and build no tree of values. Input may name fields in either form
+//! (`range_end`, `rangeEnd`), give 64-bit integers as strings or numbers, and give enums by name or number.
+//! Unknown fields are skipped, and null means absent. Output has the original field names, 64-bit integers as
+//! strings and bytes as padded base64, and omits zero values.
 //!
-//! Both go by the messages' declarations. Only what is full of the store's records has writers of
-//! its own, as in [`crate::proto`].
+//! Both are driven by the message declarations. Only responses that contain the store's records have
+//! hand-written encoders, as in [`crate::proto`].
 
 mod answer;
 mod error;
@@ -31,8 +31,8 @@ use serde::Deserialize;
 use crate::proto::Declared;
 use reader::Document;
 
-/// Reads a message. Nothing at all is the empty message, and so is null; what follows the first
-/// document is ignored (as in etcd). Nesting is bounded by the reader (128 levels).
+/// Parses a message. Blank input is the empty message, and anything after the first document is ignored, as
+/// in etcd. Nesting is limited to 128 levels.
 ///
 /// # Errors
 /// A text for the client: what is wrong, and where.
@@ -45,13 +45,13 @@ pub fn read<M: Declared + Default>(text: &[u8]) -> Result<M, String> {
     Ok(document.0)
 }
 
-/// Documents of one body: each may be two bytes long, and makes a message of hundreds.
+/// The limit on documents per body. A two-byte document decodes to a message of hundreds of bytes.
 const DOCUMENTS_MAX: usize = 4_096;
 
 /// Reads all documents, for a call that takes several messages.
 ///
 /// # Errors
-/// As [`read`], for the first that is wrong; or that there are too many.
+/// Like [`read`] for the first invalid document, or if there are too many documents.
 pub fn read_all<M: Declared + Default>(text: &[u8]) -> Result<Vec<M>, String> {
     let mut documents =
         serde_json::Deserializer::from_slice(text).into_iter::<Option<Document<M>>>();

@@ -19,7 +19,7 @@ impl<'a> Object<'a> {
         Self { out, empty: true }
     }
 
-    /// Goes on with one that has fields.
+    /// Continues an open object that already has fields.
     pub(super) fn reopened(out: &'a mut BytesMut) -> Self {
         Self { out, empty: false }
     }
@@ -45,14 +45,14 @@ impl<'a> Object<'a> {
         }
     }
 
-    /// The same without a sign.
+    /// An unsigned 64-bit number, as text.
     pub(super) fn unsigned(&mut self, name: &str, value: u64) {
         if value != 0 {
             write!(self.name(name), "\"{value}\"").expect("a buffer grows");
         }
     }
 
-    /// A truth.
+    /// A boolean.
     pub(super) fn truth(&mut self, name: &str, value: bool) {
         if value {
             self.name(name).put_slice(b"true");
@@ -68,7 +68,7 @@ impl<'a> Object<'a> {
         }
     }
 
-    /// A text.
+    /// A string.
     pub(super) fn text(&mut self, name: &str, value: &str) {
         if !value.is_empty() {
             put_text(self.name(name), value);

@@ -21,7 +21,8 @@ impl<'de, M: Declared + Default> Deserialize<'de> for Document<M> {
     }
 }
 
-/// An object. No field may come twice, in whichever spelling, and of a oneof only one.
+/// Reads an object. A field may appear only once in either spelling, and only one field of a oneof may be
+/// set.
 struct Fields<'a>(&'a mut dyn Declared);
 
 impl<'de> Visitor<'de> for Fields<'_> {
@@ -62,7 +63,7 @@ fn is_called(field: &Field, name: &str) -> bool {
     field.name == name || field.camel_case().eq(name.bytes())
 }
 
-/// What stands behind a field's name: null, a value, or a list. Tells whether it was not null.
+/// Reads a field's null, value or list. Returns whether it was not null.
 struct Values<'a>(&'a mut dyn Declared, &'a Field);
 
 impl<'de> DeserializeSeed<'de> for Values<'_> {
@@ -110,7 +111,7 @@ impl<'de> DeserializeSeed<'de> for Single<'_> {
     fn deserialize<D: Deserializer<'de>>(self, input: D) -> Result<(), D::Error> {
         let Self(message, field) = self;
         if let FieldKind::Enum(names) = field.kind {
-            // A name that says nothing is as good as none, and takes no place in a list.
+            // An unknown enum name is ignored, and adds no element to a list.
             if let Some(number) = input.deserialize_any(Enum(names))?
                 && let Some(Slot::Int32(slot)) = message.slot(field.number)
             {
@@ -177,7 +178,7 @@ mod tests {
         }
     }
 
-    /// `nodelete`, in small letters, was taken for `NOPUT`: a watch was told nothing but removals.
+    /// Regression test: the unknown name `nodelete` was read as `NOPUT`, so the watch got only deletions.
     #[test]
     fn a_filter_of_no_known_name_filters_nothing() {
         for (filters, expected) in [
@@ -238,7 +239,7 @@ mod tests {
         assert!(read::<TxnRequest>(br#"{"success":[[]]}"#).is_err());
     }
 
-    /// 2.7 MB of a stranger were answered with 38.
+    /// Regression test: a 2.7 MB request caused a 38 MB error response.
     #[test]
     fn an_error_quotes_little() {
         let long = format!("\"{}\"", "\x7f€".repeat(10_000));

@@ -1,5 +1,5 @@
-//! The writers that work from the store's records say exactly what the declared messages would,
-//! as protobuf and as JSON.
+//! The hand-written encoders for the store's records produce exactly the bytes of the declared messages, as
+//! protobuf and as JSON.
 
 use bytes::{Bytes, BytesMut};
 use proptest::collection::vec;
@@ -108,7 +108,7 @@ fn framed(message: &dyn Declared) -> BytesMut {
     out
 }
 
-/// Both forms are the message's own, and are read back as it.
+/// Asserts that both encodings equal those of `message`, and decode to it.
 fn check<M: Declared + Default + PartialEq>(message: &M, protobuf: &[u8], text: &[u8]) {
     assert_eq!(framed(message), protobuf);
     assert_eq!(written(|out| json::put(out, message)), text);

@@ -1,4 +1,4 @@
-//! The answers of a watch as JSON: one a line.
+//! Watch responses as JSON, one per line.
 
 use bytes::{BufMut, BytesMut};
 use quorra_core::store::v3::{Change, Record};
@@ -41,7 +41,7 @@ fn put_fields<'a>(out: &'a mut BytesMut, answer: &WatchAnswer) -> Object<'a> {
     object
 }
 
-/// Appends one event, behind a comma.
+/// Appends a comma and one event.
 pub fn put_event(out: &mut BytesMut, change: Change<'_>, previous: Option<&Record>) {
     out.put_u8(b',');
     let mut object = Object::open(out);

@@ -10,23 +10,24 @@ use serde::ser::{Serialize, SerializeMap, Serializer};
 
 use crate::proto::schema::{Declared, Descriptor, Field, FieldKind, Value};
 
-/// Whose JSON it is.
+/// A variant of the JSON encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
     /// Proto3's mapping: 64-bit numbers as text, enums by name, a oneof among the other fields.
     Gateway,
-    /// What Go makes of its structs: numbers and enums as numbers, a oneof as an object.
+    /// Go's encoding of the structs: integers and enums as numbers, and a oneof as an object.
     Etcdctl,
     /// The same with the ids of members and clusters as hexadecimal text, also if they are zero.
     EtcdctlHex,
-    /// What `quorra.Insight` tells of keys: as the gateway, but an empty list is written.
+    /// For the `quorra.Insight` responses about keys: like the gateway, but empty lists are written.
     Keys,
-    /// All else that it tells, which is for plots and sums: numbers as numbers, and zeros are written.
+    /// For the other `quorra` responses, which clients plot and sum: integers as numbers, and zeros are
+    /// written.
     Figures,
 }
 
 impl Dialect {
-    /// In which the gateway writes a response. Of `quorra.Insight`, those about keys have a header.
+    /// The dialect of a gateway response. In the `quorra` package, only responses about keys have a header.
     fn of(response: &Descriptor) -> Self {
         match response.package {
             "quorra" if response.fields.iter().any(|field| field.name == "header") => Self::Keys,
@@ -66,7 +67,8 @@ pub fn put(out: &mut BytesMut, message: &dyn Declared) {
     serde_json::to_writer(Appender(out), &Json(message, dialect)).expect("a buffer grows");
 }
 
-/// JSON comes a few bytes at a time, and `BufMut::writer` is a call and a loop for each.
+/// A faster `BufMut::writer`. JSON is written a few bytes at a time, and that adapter costs a call and a loop
+/// per write.
 struct Appender<'a>(&'a mut BytesMut);
 
 impl io::Write for Appender<'_> {

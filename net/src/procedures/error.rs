@@ -84,14 +84,14 @@ pub enum Error {
     NoQuorum(String),
     /// The cluster cannot accept a change now, but may later.
     Busy(String),
-    /// The cluster needs another user.
+    /// The caller is not authenticated, or lacks permission.
     Unauthorized(String),
     /// Anything else.
     Failed(String),
 }
 
 impl Error {
-    /// The same kind of error with another text.
+    /// Rewrites the error's text. `NoQuorum` is left unchanged.
     pub(super) fn map(self, change: impl FnOnce(String) -> String) -> Self {
         match self {
             Self::NoQuorum(text) => Self::NoQuorum(text),

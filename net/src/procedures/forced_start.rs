@@ -37,7 +37,7 @@ enum Found {
     /// A member of a history that has taken this one's place.
     Successor,
     Intact,
-    /// The same, and it has the flag too.
+    /// Like `Intact`, but that member is also starting with `--force-new-cluster`.
     Forcing,
     ThisProcess,
 }
@@ -49,8 +49,8 @@ impl ForcedStart {
         Self { former, record, advertised, nonce: format!("{nonce:x}") }
     }
 
-    /// The bytes with which the driver answers `GET /members` meanwhile. By them the member recognizes its
-    /// own address, and members that all have the flag find each other.
+    /// The response to `GET /members` while the member decides. It lets the member recognize its own address,
+    /// and lets members that all have the flag detect each other.
     #[must_use]
     pub fn answer(&self) -> String {
         let history =

@@ -1,7 +1,7 @@
-//! The store's answers as protobuf messages behind a gRPC prefix.
+//! Encodes the store's responses as protobuf messages with a gRPC prefix.
 //!
-//! A message says how long its parts are before they come, so everything is sized first, then
-//! written. Sizes and writers stand side by side and must agree; the tests hold them to it.
+//! Protobuf puts a length before each nested message, so sizes are computed before anything is written. The
+//! size functions and the writers must agree, which the tests check.
 
 use std::ops::Range;
 
@@ -17,9 +17,9 @@ use crate::http::Body;
 /// `etcdserverpb.ResponseHeader`; what is zero is left out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Header {
-    /// The cluster.
+    /// The cluster ID.
     pub cluster: u64,
-    /// Who answers.
+    /// The ID of the responding member.
     pub member: u64,
     /// The store's revision.
     pub revision: i64,
@@ -28,8 +28,8 @@ pub struct Header {
 }
 
 impl Header {
-    /// The header of an operation's answer within a transaction's: nothing but the revision, and
-    /// not even that for a transaction (as in etcd).
+    /// The header of a response nested in a transaction. As in etcd, it has only the revision, and is empty
+    /// for a nested transaction.
     #[must_use]
     pub fn within(answer: &Answer) -> Self {
         let is_txn = matches!(answer, Answer::Txn { .. });
@@ -60,7 +60,7 @@ impl Header {
 }
 
 impl From<&Record> for KeyValue {
-    /// Copies key and value: for answers that tell a single pair.
+    /// Copies the key and value, so it is meant for responses with a single pair.
     fn from(record: &Record) -> Self {
         Self {
             key: Bytes::copy_from_slice(record.key()),
@@ -148,14 +148,14 @@ fn put_op(writer: &mut PieceWriter, answer: Answer) {
     put_answer(writer, &header, answer);
 }
 
-/// What the last part of a range says that is told in parts.
+/// The fields that only the last message of a streamed range has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RangeEnd {
-    /// See there.
+    /// The response header.
     pub header: Header,
-    /// The limit has cut the range.
+    /// Whether the limit has left out some keys.
     pub more: bool,
-    /// All keys of the range.
+    /// The total number of keys in the range.
     pub count: u64,
 }
 
@@ -298,8 +298,8 @@ mod tests {
         assert!(within.ends_with(&alone));
     }
 
-    /// Whoever asked for a large value and had no room for it made his member copy all of it, which thousands
-    /// of such questions did to the last of its memory.
+    /// A client that does not read must not make the member copy a whole large value. Thousands of such
+    /// requests would exhaust its memory.
     #[test]
     fn of_a_large_value_only_as_much_is_encoded_as_is_wanted() {
         let value: Vec<u8> = (0..200_000_u32).map(|at| at as u8).collect();

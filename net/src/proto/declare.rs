@@ -11,7 +11,7 @@
 //! }
 //! ```
 //!
-//! That makes a struct which is a [`prost::Message`] and [`Declared`]. The bytes are prost's work.
+//! This generates a struct that implements [`prost::Message`] and [`Declared`], using prost's encoders.
 
 use bytes::{Buf, BufMut, Bytes};
 use prost::DecodeError;
@@ -25,7 +25,7 @@ pub(super) trait FieldType {
     const IS_REPEATED: bool = false;
     const IS_OPTIONAL: bool = false;
 
-    /// What is not is left out, except in a oneof (proto3).
+    /// Whether the field is encoded. Proto3 omits default values, except in a oneof.
     fn is_set(&self) -> bool;
     fn value(&self) -> Option<Value<'_>>;
     fn slot(&mut self) -> Slot<'_>;
@@ -36,7 +36,7 @@ pub(super) trait FieldType {
 
 pub(super) type Decoded = Result<(), DecodeError>;
 
-/// The last three functions of [`FieldType`], by those of prost.
+/// Implements `put`, `bytes` and `take` of [`FieldType`] with prost's functions.
 macro_rules! coded_by {
     ($codec:ident: $put:ident, $bytes:ident, $take:ident) => {
         fn put(&self, number: u32, out: &mut impl BufMut) {
@@ -173,14 +173,14 @@ impl<T: FieldType + Default> FieldType for Option<T> {
     }
 }
 
-/// What was given, or else the default behind it.
+/// Expands to its first argument, which gives an optional macro argument a default.
 macro_rules! first {
     ($first:expr $(, $default:expr)?) => {
         $first
     };
 }
 
-/// The value of a oneof's variant, which becomes the one that is set.
+/// Selects a variant of a oneof, and returns a mutable reference to its value.
 macro_rules! chosen {
     ($oneof:expr, $union:ident::$variant:ident) => {{
         if !matches!($oneof, Some($union::$variant(_))) {

@@ -14,13 +14,13 @@ use crate::http::Body;
 /// A `LeaseTimeToLiveResponse` whose keys are still the store's records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lease {
-    /// Which.
+    /// The lease ID.
     pub id: i64,
-    /// What it has left, in seconds.
+    /// The remaining TTL, in seconds.
     pub ttl: i64,
-    /// What it was granted.
+    /// The granted TTL, in seconds.
     pub granted_ttl: i64,
-    /// Versions of the keys that it has.
+    /// The records of the attached keys.
     pub keys: Records,
 }
 
@@ -42,7 +42,7 @@ pub fn lease(header: &Header, lease: Lease) -> Body {
     writer.finish(Some(whole))
 }
 
-/// See [`crate::proto::WriteRecord`]: none has a value.
+/// A [`crate::proto::WriteRecord`] that writes only the key.
 fn put_key(out: &mut BytesMut, record: &Record, place: Place, _: Range<usize>) {
     put_text(out, place.field, record.key());
 }

@@ -1,11 +1,11 @@
 //! The messages of etcd's v3 API as protobuf (proto3).
 //!
-//! Each is declared once (folder `messages`). From that come its struct, its bytes, and what JSON
-//! and quorractl need to know of it ([`schema`]). Nothing in a request has been checked yet.
+//! Each is declared once, in `messages`. The declaration generates its struct, its protobuf encoding, and the
+//! metadata that JSON and quorractl need ([`schema`]). Decoding does not validate a request.
 //!
-//! Answers full of keys and values are never built as structs by a member: [`answer`] writes them
-//! from the store's records, sized first, and large ones only as the connection drains
-//! ([`Pieces`]). A property test holds those writers to the declarations, byte for byte.
+//! A member never builds structs for responses with many keys and values. [`answer`] computes their size and
+//! encodes them directly from the store's records, large ones only as the connection drains ([`Pieces`]). A
+//! property test checks that these encoders match the declarations byte for byte.
 
 pub mod admin;
 mod answer;

@@ -1,4 +1,4 @@
-//! Counts what a transaction holds before it is decoded, which takes sixty times the room.
+//! Counts a transaction's operations without decoding it, because the decoded form can be sixty times larger.
 
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
@@ -10,7 +10,7 @@ pub fn operations(transaction: &[u8]) -> Option<usize> {
     count_operations(transaction, DEPTH_MAX, &mut count).map(|()| count)
 }
 
-/// As deep as messages are read.
+/// The decoder's recursion limit.
 const DEPTH_MAX: usize = 100;
 
 fn count_operations(transaction: &[u8], depth_max: usize, count: &mut usize) -> Option<()> {
@@ -30,8 +30,8 @@ fn count_operations(transaction: &[u8], depth_max: usize, count: &mut usize) -> 
     })
 }
 
-/// Visits the fields of a message that have a length. None if one is longer than what holds it: whoever reads on all
-/// the same would find other fields.
+/// Visits the length-delimited fields of a message. Returns `None` if one overruns the message, because a
+/// decoder that continued would see fields that were not counted.
 fn for_each_message(
     mut bytes: &[u8],
     visit: &mut dyn FnMut(u32, &[u8]) -> Option<()>,
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
     use crate::proto::{Compare, PutRequest, RequestOp, RequestOpKind, TxnRequest};
 
-    /// A million empty operations are two megabytes, and were 130 once they had been read.
+    /// A million empty operations take 2 MB encoded, and 130 MB decoded.
     #[test]
     fn operations_are_counted_before_they_are_read() {
         let op = |request| RequestOp { request };

@@ -10,52 +10,54 @@ use quorra_core::store::v3::{Detail, LeaseId, LeaseList, Record, Records};
 
 use crate::http::{Body, LazyBody};
 
-/// From how many bytes on an answer is encoded as the connection drains.
+/// A response of at least this size is encoded as the connection drains.
 pub const LAZY_BYTES_MIN: usize = 64 << 10;
 
-/// Where a record stands.
+/// A record's position in a response, and how much of it to encode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
     /// The number of the list's field.
     pub field: u8,
-    /// What is told of it.
+    /// Which fields of the record are included.
     pub detail: Detail,
     /// Whether it is the first of its list.
     pub first: bool,
 }
 
 impl Place {
-    /// What is told of a record's value.
+    /// The record's value, or nothing if values are omitted.
     #[must_use]
     pub fn value<'a>(&self, record: &'a Record) -> &'a [u8] {
         if self.detail == Detail::Whole { record.value() } else { &[] }
     }
 }
 
-/// Appends a part of one record of a list: these bytes of its value, which begin at a multiple of three. What
-/// stands before the value comes with its beginning, and what stands behind it with its end.
+/// Appends the given byte range of a record's value.
+///
+/// The range starts at a multiple of three, so that base64 parts can be concatenated. The fields before the
+/// value are written with the first part, and those after it with the last.
 pub type WriteRecord = fn(&mut BytesMut, &Record, Place, Range<usize>);
 
 /// Appends one lease of a list.
 pub type WriteLease = fn(&mut BytesMut, LeaseId);
 
-/// Part of an answer. None is empty.
+/// A non-empty part of a response.
 enum Piece {
     Text(Bytes),
     Records(Pending),
     Leases(Peekable<<LeaseList as IntoIterator>::IntoIter>, WriteLease),
 }
 
-/// Records that are not told yet.
+/// Records that are not encoded yet.
 struct Pending {
-    /// The next one, and how much of its value was told.
+    /// The next record, and how many bytes of its value are already written.
     next: (Record, usize),
     behind: <Records as IntoIterator>::IntoIter,
     place: Place,
 }
 
 impl Pending {
-    /// Appends the next record, or as much of its value as is wanted. Whether more is left.
+    /// Appends the next record, or about `wanted` bytes of its value. Returns whether more remains.
     fn put(&mut self, out: &mut BytesMut, wanted: usize, write_record: WriteRecord) -> bool {
         let (record, told) = &mut self.next;
         let length = self.place.value(record).len();
@@ -71,15 +73,15 @@ impl Pending {
     }
 }
 
-/// The rest of a large answer: text, and records that are not encoded yet.
+/// The rest of a large response: encoded bytes, and records that are not encoded yet.
 ///
-/// Records are handles, so they stay as they were while the store moves on.
+/// Records are shared handles, so later writes to the store do not change them.
 pub struct Pieces {
     pieces: VecDeque<Piece>,
     write_record: WriteRecord,
-    /// Known beforehand if the format says how long it is.
+    /// The bytes left to write. Known for protobuf, but not for JSON.
     remaining: Option<u64>,
-    /// What the handles to its records take.
+    /// The memory used by the record handles.
     held_bytes: usize,
 }
 
@@ -128,7 +130,7 @@ impl LazyBody for Pieces {
 
 /// Takes an answer's parts in order, and encodes records now or later.
 pub struct PieceWriter {
-    /// What was written since the last records that come later.
+    /// The bytes written since the last deferred list.
     pub out: BytesMut,
     pieces: VecDeque<Piece>,
     lazy: bool,
@@ -143,7 +145,7 @@ impl fmt::Debug for PieceWriter {
 }
 
 impl PieceWriter {
-    /// A writer of an answer that has about so many bytes.
+    /// A writer for a response whose estimated size is `bytes`.
     #[must_use]
     pub fn new(bytes: usize, write_record: WriteRecord) -> Self {
         let lazy = bytes >= LAZY_BYTES_MIN;
@@ -151,7 +153,7 @@ impl PieceWriter {
         Self { out, pieces: VecDeque::new(), lazy, held_bytes: 0, write_record }
     }
 
-    /// A list of records, without what stands around it.
+    /// Appends a list of records. The caller writes any enclosing syntax.
     pub fn records(&mut self, field: u8, records: Records, detail: Detail) {
         let mut place = Place { field, detail, first: true };
         if self.lazy {
@@ -170,7 +172,7 @@ impl PieceWriter {
         }
     }
 
-    /// Names of leases: the first as `put_first` appends it, and each other one as `put` does.
+    /// Appends lease IDs: the first with `put_first`, and the others with `put`.
     pub fn leases(&mut self, leases: LeaseList, put_first: WriteLease, put: WriteLease) {
         let held_bytes = leases.held_bytes();
         let mut leases = leases.into_iter().peekable();
@@ -190,7 +192,7 @@ impl PieceWriter {
         self.pieces.extend((!text.is_empty()).then_some(Piece::Text(text)));
     }
 
-    /// The answer; its exact length, if the format is one that knows.
+    /// Returns the body. `bytes` is its exact length, if that is known.
     #[must_use]
     pub fn finish(mut self, bytes: Option<usize>) -> Body {
         if self.pieces.is_empty() {

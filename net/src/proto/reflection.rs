@@ -35,7 +35,7 @@ messages! {
     }
 
     FileDescriptorResponse {
-        /// Each a [`FileDescriptorProto`]: the one that was asked for, then all that it needs.
+        /// Each is an encoded [`FileDescriptorProto`]: first the requested file, then its dependencies.
         1 file_descriptor_proto: Vec<Bytes>,
     }
 

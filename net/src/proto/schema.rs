@@ -1,5 +1,4 @@
-//! What a declaration says of a message, for those who treat all messages alike: JSON in both
-//! directions, and reflection.
+//! Message descriptors for code that handles all messages generically: JSON and gRPC reflection.
 
 use std::fmt;
 
@@ -12,7 +11,7 @@ pub trait Declared: prost::Message + fmt::Debug {
     where
         Self: Sized;
 
-    /// The same, of a message whose type is not known.
+    /// Like `declaration`, but callable on a trait object.
     fn descriptor(&self) -> &'static Descriptor;
 
     /// What a field holds. None if it would not be sent: it is zero or empty, or another of its
@@ -30,9 +29,9 @@ pub trait Declared: prost::Message + fmt::Debug {
 /// The declaration of a message.
 #[derive(Debug)]
 pub struct Descriptor {
-    /// As `etcdserverpb`.
+    /// The package, such as `etcdserverpb`.
     pub package: &'static str,
-    /// Within the package, as `PutRequest`.
+    /// The name within the package, such as `PutRequest`.
     pub name: &'static str,
     /// In the order in which they are written; at most 32.
     pub fields: &'static [Field],
@@ -41,11 +40,11 @@ pub struct Descriptor {
 /// The declaration of a field.
 #[derive(Debug)]
 pub struct Field {
-    /// What names it in protobuf.
+    /// The protobuf field number.
     pub number: u32,
-    /// What names it in JSON.
+    /// The field's name, which JSON uses.
     pub name: &'static str,
-    /// Of its value, or of each.
+    /// The type of the value, or of each element.
     pub kind: FieldKind,
     /// Whether it is a list.
     pub is_repeated: bool,
@@ -80,16 +79,16 @@ pub enum FieldKind {
     String,
     Bytes,
     Enum(&'static Enumeration),
-    /// By way of a function, for a transaction holds transactions.
+    /// Holds a function because messages can be recursive, as transactions are.
     Message(fn() -> &'static Descriptor),
 }
 
 /// The declaration of an enum. A field of it may hold any number, also one of a later release.
 #[derive(Debug)]
 pub struct Enumeration {
-    /// As `etcdserverpb`.
+    /// The package, such as `etcdserverpb`.
     pub package: &'static str,
-    /// Within the package, as `RangeRequest.SortOrder`.
+    /// The name within the package, such as `RangeRequest.SortOrder`.
     pub name: &'static str,
     /// Names and their numbers.
     pub values: &'static [(&'static str, i32)],
@@ -125,7 +124,7 @@ pub enum Value<'a> {
     List(Vec<Self>),
 }
 
-/// Where one value goes.
+/// A mutable reference to a field's value.
 #[derive(Debug)]
 #[allow(missing_docs, reason = "protobuf's own names")]
 pub enum Slot<'a> {

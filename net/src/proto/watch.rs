@@ -1,6 +1,6 @@
-//! The answers of a watch.
+//! Encodes watch responses.
 //!
-//! An answer's events are written one by one, so that those who hear the same share the bytes.
+//! Events are encoded separately from the rest, so that watches with the same events can share the bytes.
 
 use bytes::{BufMut, BytesMut};
 use quorra_core::store::v3::{Change, Detail, Record};
@@ -10,22 +10,22 @@ use super::pieces::Place;
 use super::wire::{delimited_bytes, number_bytes, put_delimited, put_number, put_text};
 use crate::grpc;
 
-/// `etcdserverpb.WatchResponse`, but for its events.
+/// An `etcdserverpb.WatchResponse` without its events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WatchAnswer {
-    /// See there.
+    /// The response header.
     pub header: Header,
-    /// Of which watch; -1 of none or all.
+    /// The watch ID, or -1 if the response concerns no single watch.
     pub watch_id: i64,
-    /// The watch begins.
+    /// This is the response to a create request.
     pub created: bool,
-    /// It is over.
+    /// The watch was canceled.
     pub canceled: bool,
-    /// Why, if it wanted events that are gone: from there on there are some.
+    /// The compacted revision, if the watch was canceled because its events were compacted.
     pub compact_revision: i64,
-    /// Why, else.
+    /// The reason for any other cancellation.
     pub cancel_reason: &'static str,
-    /// More of the same answer follows.
+    /// More fragments of this response follow.
     pub fragment: bool,
 }
 
@@ -69,8 +69,7 @@ impl WatchAnswer {
     }
 }
 
-/// Appends one event of an answer, a `mvccpb.Event`. What was removed tells its key and the
-/// revision.
+/// Appends one `mvccpb.Event`. The pair of a deletion has only the key and the revision.
 pub fn put_event(out: &mut BytesMut, change: Change<'_>, previous: Option<&Record>) {
     const EVENTS: u8 = 11;
     let (record, revision) = (change.record, change.revision as u64);

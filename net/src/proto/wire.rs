@@ -11,7 +11,7 @@ pub(super) fn put_varint(out: &mut BytesMut, value: u64) {
     if value < 0x80 { out.put_u8(value as u8) } else { put_long_varint(out, value) }
 }
 
-/// In one piece: each header has two ids of up to ten bytes.
+/// Appends all bytes at once, for speed: every header has two IDs of up to ten bytes.
 fn put_long_varint(out: &mut BytesMut, value: u64) {
     let mut bytes: [u8; 10] = std::array::from_fn(|place| (value >> (7 * place)) as u8 | 0x80);
     let length = varint_bytes(value);
@@ -37,7 +37,7 @@ pub(super) fn delimited_bytes(bytes: usize) -> usize {
     1 + varint_bytes(bytes as u64) + bytes
 }
 
-/// Appends what stands in front of a delimited field's content.
+/// Appends the tag and length of a length-delimited field.
 pub(super) fn put_delimited(out: &mut BytesMut, field: u8, bytes: usize) {
     out.put_u8(field << 3 | 2);
     put_varint(out, bytes as u64);

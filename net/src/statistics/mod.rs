@@ -85,7 +85,7 @@ pub struct Statistics {
     pub receiving: Rate,
     /// The rate of sent appends.
     pub sending: Rate,
-    /// Client proposals that failed.
+    /// Client proposals that failed because of the cluster, or that the client abandoned.
     pub proposals_failed: u64,
     /// Linearizable reads that failed.
     pub reads_failed: u64,
@@ -103,7 +103,7 @@ pub struct Statistics {
     pub requests: Requests,
     /// The driver's latest process and disk measurements.
     pub measured: Measured,
-    /// The `/metrics` body, cached until the next measurement.
+    /// The `/metrics` body, rendered once for all requests that waited for the same measurement.
     pub page: OnceCell<Bytes>,
     /// The statistics that this member last sent to its peers.
     pub vitals: Vitals,

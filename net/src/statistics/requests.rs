@@ -55,7 +55,7 @@ pub struct Requests {
     pub versions: Versions,
     /// The results of the `/livez` and `/readyz` checks, indexed by check.
     pub probes: [Probe; 8],
-    /// The work done for the diagnostics API, measured in visited keys.
+    /// The scanning work of the diagnostics and HTTP APIs, measured in visited keys.
     pub looked: Counter,
     /// Each open stream of `quorra.Insight` holds a clone.
     pub insight_streams: Rc<()>,

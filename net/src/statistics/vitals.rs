@@ -1,42 +1,42 @@
-//! What members tell each other of themselves once a second, so that each can tell people how all are,
-//! also when nobody leads.
+//! The statistics that members exchange once a second, so that each can report on the whole cluster even
+//! without a leader.
 
 use quorra_core::identity::MemberId;
 use quorra_core::raft::Index;
 use quorra_core::time::{Duration, Instant, Now, WallTime};
 use serde::{Deserialize, Serialize};
 
-/// Round trips that a member tells of.
+/// The limit on the round-trip times in one report.
 const ROUND_TRIPS_MAX: usize = 64;
 const VERSION_BYTES_MAX: usize = 32;
 
-/// A member in figures.
+/// A member's statistics, as it reports them to its peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Vitals {
-    /// Of the program.
+    /// The version of its binary.
     pub version: String,
     /// The last entry that it has applied.
     pub applied: Index,
-    /// In 99 of 100 cases its log was on disk sooner, of late; in microseconds.
+    /// Its recent WAL fsync latency, p99, in microseconds.
     pub sync_micros: u64,
     /// The size of its data.
     pub state_bytes: u64,
-    /// What that may be; zero is no bound.
+    /// Its storage quota. Zero means unlimited.
     pub quota_bytes: u64,
     /// Connections of clients.
     pub clients: u64,
     /// Watches of v3's keys.
     pub watchers: u64,
-    /// Since when it leads, by its wall clock; zero if it does not.
+    /// When it became the leader, by its wall clock. Zero if it is not the leader.
     pub leads_since: i64,
     /// Its wall clock, in nanoseconds since 1970.
     pub wall: i64,
     /// Its round trips to others, in microseconds.
     pub round_trips: Vec<(MemberId, u64)>,
-    /// Its own clock when it said this.
+    /// Its monotonic time when it sent this report.
     pub said: u64,
-    /// What the listener's clock had said when it spoke last, and how long ago that was, in nanoseconds:
-    /// so he learns how long the way there and back is.
+    /// The `said` of the receiver's last report, and the nanoseconds since that arrived. The receiver
+    /// computes the round-trip time from them.
     pub heard: Option<(u64, u64)>,
     /// None without a limit. It follows the other fields, and only for a peer of format level 2.
     #[serde(skip)]
@@ -70,30 +70,30 @@ impl DiskHang {
 }
 
 impl Vitals {
-    /// Whether it is no longer than what a member says.
+    /// Whether the variable-length fields are within their limits.
     pub(crate) fn is_sane(&self) -> bool {
         self.version.len() <= VERSION_BYTES_MAX && self.round_trips.len() <= ROUND_TRIPS_MAX
     }
 }
 
-/// What is known of another member by what it says.
+/// What this member knows from a peer's reports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Heard {
-    /// What it said last, and when; none if it never did.
+    /// The last report, and when it arrived.
     pub last: Option<(Instant, Vitals)>,
-    /// How long the way there and back takes.
+    /// The last measured round-trip time.
     pub round_trip: Option<Duration>,
-    /// Since when it is not connected, unless it is.
+    /// When the peer disconnected. `None` while it is connected.
     pub lost: Option<WallTime>,
-    /// Entries that it had yet to apply when it spoke last.
+    /// The peer's replication lag at its last report, in entries.
     pub behind: u64,
     /// How far its clock was ahead of this member's, in nanoseconds.
     pub ahead: i64,
 }
 
 impl Heard {
-    /// It says this; `committed` is what this member knows to be committed. Returns how long the way there
-    /// and back took, if that can be told.
+    /// Records a report. `committed` is the local commit index. Returns the round-trip time, if it can be
+    /// computed.
     pub(crate) fn hear(&mut self, now: Now, committed: Index, vitals: Vitals) -> Option<Duration> {
         self.behind = committed.0.saturating_sub(vitals.applied.0);
         self.ahead = vitals.wall.saturating_sub(now.wall.0);
@@ -105,7 +105,7 @@ impl Heard {
         round_trip
     }
 
-    /// What this member tells it of what it has heard.
+    /// The `heard` field of the next report to this peer.
     pub(crate) fn echo(&self, now: Instant) -> Option<(u64, u64)> {
         let (at, vitals) = self.last.as_ref()?;
         let held = u64::try_from(now.since(*at).as_nanos()).unwrap_or(u64::MAX);
@@ -122,7 +122,7 @@ mod tests {
         let (mut here, mut there) = (Heard::default(), Heard::default());
         let said = |said, heard| Vitals { said, heard, ..Vitals::default() };
         let at = |monotonic| Now { monotonic: Instant(monotonic), wall: WallTime(0) };
-        // There the clock is 1000 ahead; a way takes 3.
+        // The peer's clock is 1000 ns ahead, and the one-way delay is 3 ns.
         there.hear(at(1_013), Index(0), said(10, None));
         here.hear(at(56), Index(0), said(1_053, there.echo(Instant(1_053))));
         assert_eq!(here.round_trip, Some(Duration::from_nanos(6)));

@@ -1,4 +1,4 @@
-//! Frames (RFC 6455, section 5): what stands in front of a payload, in both directions.
+//! Encodes and decodes frames (RFC 6455, section 5).
 
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::panic, clippy::as_conversions))]
 
@@ -8,7 +8,7 @@ use bytes::{Buf, BufMut, BytesMut};
 const FINAL: u8 = 0x80;
 /// Whether its payload is masked: every client's is, and no server's.
 const MASKED: u8 = 0x80;
-/// The longest payload of a frame that is none of a message.
+/// The longest payload of a control frame.
 const CONTROL_BYTES_MAX: usize = 125;
 
 /// What a frame is.
@@ -16,7 +16,8 @@ const CONTROL_BYTES_MAX: usize = 125;
 pub(super) enum Kind {
     /// More of the message before it.
     Continuation,
-    /// A message begins. Whether it is text nobody asks: what is no JSON is refused as such.
+    /// Starts a text or binary message. Both are treated alike, because the JSON parser rejects invalid
+    /// content.
     Message,
     Close,
     Ping,
@@ -68,7 +69,7 @@ pub(super) struct Frame {
 /// Takes the next frame off the front of `input`, if it is all there.
 ///
 /// # Errors
-/// It is no client's frame, or its payload is longer than `bytes_max`.
+/// If the frame violates the protocol, or its payload is longer than `bytes_max`.
 pub(super) fn take(input: &mut BytesMut, bytes_max: usize) -> Result<Option<Frame>, Reason> {
     let mut head = &input[..];
     let Ok(first) = head.try_get_u8() else { return Ok(None) };

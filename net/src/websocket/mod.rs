@@ -1,8 +1,9 @@
-//! WebSockets (RFC 6455), as etcd's gateway speaks them: a call whose body stays open, so that a page can cancel a
-//! watch and begin another without a new connection.
+//! WebSockets (RFC 6455), as in etcd's gateway. The request body stays open, so a web page can cancel and
+//! create watches on one connection.
 //!
-//! Each message is one document of the body, and each line of the answer one message. A connection carries one call,
-//! and ends with it. The call begins with the first message.
+//! Each incoming message is one JSON document of the request, and each line of the response is one outgoing
+//! message. A connection carries one call, which starts with the first message, and closes when the call
+//! ends.
 
 mod frame;
 
@@ -17,31 +18,32 @@ use crate::http::{
     Body, Event, Headers, LazyBody, Limits, Method, Protocol, Request, Response, StreamId,
 };
 
-/// What is hashed with a client's key, to show that it was understood (section 1.3).
+/// The GUID that is hashed with the client's key for `Sec-WebSocket-Accept` (section 1.3).
 const ACCEPTED: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 /// The only version there is.
 const VERSION: &[u8] = b"13";
 const UPGRADE: &[u8] = b"websocket";
-/// Marks a call that came this way: no client can send a field of this name.
+/// An internal header that marks a WebSocket call. A client cannot forge it, because the name is invalid in
+/// HTTP.
 const MARK: &str = ":websocket";
-/// The call.
+/// The stream ID of the connection's only call.
 const CALL: StreamId = StreamId(1);
-/// Input that may wait while the call takes none.
+/// The limit on input that is buffered but not delivered yet.
 const INPUT_BYTES_MAX: usize = 64 << 10;
-/// Frames that make no message, such as pings, which are read before others have their turn.
+/// How many frames that complete no message, such as pings, are read before yielding to other connections.
 const FRAMES_PER_TURN: usize = 256;
-/// A message that leaves its buffer to whoever comes next.
+/// After a larger frame, the input buffer is released instead of reused.
 const LITTLE_BYTES: usize = 8 << 10;
-/// An answer is asked for in pieces of about this size.
+/// The response is pulled in pieces of about this size.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// Whether this call's body goes on, message by message.
+/// Whether this request came over a WebSocket, so that more messages may follow.
 #[must_use]
 pub fn carries(request: &Request) -> bool {
     request.headers.first(MARK).is_some()
 }
 
-/// Whether a client wants to go on this way, and may.
+/// Whether this is a valid WebSocket upgrade request for a gateway path.
 #[must_use]
 pub fn is_wanted(method: &Method, path: &[u8], headers: &Headers) -> bool {
     let names = |field: &str, name: &[u8]| {
@@ -61,47 +63,47 @@ pub fn is_wanted(method: &Method, path: &[u8], headers: &Headers) -> bool {
 pub struct Connection {
     limits: Limits,
     input: BytesMut,
-    /// All that has come was looked at, and makes no message yet.
+    /// All input has been parsed, and contains no complete message yet.
     is_exhausted: bool,
     output: BytesMut,
     /// The call, until its first message has come.
     head: Option<Box<Request>>,
-    /// What has come of a message in several frames.
+    /// The fragments of an incomplete message.
     message: Option<BytesMut>,
     message_bytes_max: usize,
     answer: Sending,
     /// A line of the answer was sent in part.
     is_within_line: bool,
-    /// The call takes no further message now.
+    /// Delivery of messages is paused.
     is_held: bool,
-    /// The client is read no further when so much is held.
+    /// The memory budget. Reading pauses while the buffered input exceeds it.
     room: usize,
 }
 
-/// What is sent of the call's answer.
+/// The state of the response.
 #[derive(Debug)]
 enum Sending {
-    /// It has not begun; its request holds so many bytes.
+    /// The response has not started. Holds the request's size.
     Due(usize),
     Lazy(Box<dyn LazyBody>),
     Stream,
     Pulled,
-    /// The same, but it has nothing to say now.
+    /// A pulled body whose producer has no data at the moment.
     Asleep,
-    /// All was said, or the client has gone.
+    /// The response is complete, or the connection is closing.
     Over,
 }
 
 impl Connection {
-    /// Goes on behind a request that [`is_wanted`]. `input` has come behind it, `output` is what waits of answers
-    /// before it.
+    /// Completes the upgrade of a request that passed [`is_wanted`]. `input` and `output` are the HTTP
+    /// connection's unread and unsent bytes.
     #[must_use]
     pub fn new(request: Request, limits: Limits, input: BytesMut, mut output: BytesMut) -> Self {
         let token = token(&request.headers);
         let key = request.headers.first("sec-websocket-key").unwrap_or_default();
         let accepted =
             STANDARD.encode(Sha1::new().chain_update(key).chain_update(ACCEPTED).finalize());
-        // A browser wants to hear which of its protocols was chosen.
+        // A browser that offers subprotocols requires the server to select one.
         let chosen = match protocols(&request.headers).next() {
             Some(b"Bearer") => "Sec-WebSocket-Protocol: Bearer\r\n",
             _ => "",
@@ -156,7 +158,7 @@ impl Connection {
         self.close(Reason::Done);
     }
 
-    /// More of the answer. A line is a message, and may come in several frames.
+    /// Sends more of the response. Each line is one message, which may span several frames.
     fn say(&mut self, bytes: &[u8]) {
         for line in bytes.split_inclusive(|byte| *byte == b'\n') {
             let (text, ends) = match line.strip_suffix(b"\n") {
@@ -169,7 +171,7 @@ impl Connection {
         }
     }
 
-    /// A frame has come: the message that it completes, if it does.
+    /// Handles a frame, and returns the message that it completes, if any.
     fn on_frame(
         &mut self,
         Frame { kind, is_final, payload }: Frame,
@@ -224,7 +226,7 @@ impl Protocol for Connection {
             frames.next()?;
             let taken = frame::take(&mut self.input, self.message_bytes_max);
             if matches!(&taken, Ok(Some(frame)) if frame.payload.len() > LITTLE_BYTES) {
-                // Or an idle connection kept the buffer of its longest message.
+                // Otherwise an idle connection would keep the buffer of its longest message.
                 self.input = BytesMut::from(&self.input[..]);
             }
             let told = match taken {
@@ -234,7 +236,7 @@ impl Protocol for Connection {
             };
             match told {
                 Ok(None) => {}
-                // As between two documents of a body.
+                // Ignore blank messages, like the whitespace between the documents of an HTTP body.
                 Ok(Some(blank)) if blank.trim_ascii().is_empty() => {}
                 Ok(Some(body)) => {
                     return Some(match self.head.take() {
@@ -376,7 +378,8 @@ fn protocols(headers: &Headers) -> impl Iterator<Item = &[u8]> {
     all.flat_map(|value| value.split(|byte| *byte == b',')).map(<[u8]>::trim_ascii)
 }
 
-/// What a page shows of its user, which can set no fields: a cookie, or `Bearer, TOKEN` for protocols.
+/// The auth token. A browser cannot set WebSocket headers, so it sends a `token` cookie or the subprotocols
+/// `Bearer, TOKEN`.
 fn token(headers: &Headers) -> Option<&[u8]> {
     let mut cookies = headers.all("cookie").flat_map(|value| value.split(|byte| *byte == b';'));
     let mut protocols = protocols(headers);

@@ -1,4 +1,4 @@
-//! A client played by hand.
+//! Tests with hand-built client frames.
 
 use quorra_core::time::WallTime;
 
@@ -124,7 +124,7 @@ fn what_breaks_the_rules_ends_the_connection() {
     }
 }
 
-/// All pings that had come were answered in one step: 300 such clients made others wait for a second.
+/// Handling all buffered pings at once would let 300 such clients stall the event loop for a second.
 #[test]
 fn a_flood_of_pings_takes_turns() {
     let (mut connection, pings) = (connection(&[]), 100 * FRAMES_PER_TURN);

@@ -22,13 +22,14 @@ type Download<'a> = Pin<Box<dyn Future<Output = Result<Users, CallError>> + 'a>>
 
 pub(super) struct Access<'a, E: Environment> {
     source: &'a Source<'a, E>,
-    /// What was last read. The caller makes it the cluster's.
+    /// The users last read from the source. The caller applies them to the cluster.
     users: Users,
     /// The source's auth status before the last listing, and when that was.
     listed: Option<((bool, Option<u64>), Instant)>,
-    /// With the time when it began.
+    /// The running download and its start time.
     download: Option<(Download<'a>, Instant)>,
-    /// No download begins before. It outlives a session, so that failures do not raise the rate.
+    /// The earliest time for the next download. It outlives a session, so that failures do not raise the
+    /// rate.
     download_due: &'a mut Instant,
 }
 
@@ -102,7 +103,8 @@ impl<'a, E: Environment> Access<'a, E> {
 
     /// Reads everything, passwords included. Returns the users if they have changed.
     ///
-    /// Before the fence this only spares the download behind it, which etcd 3.4 always needs.
+    /// Calling this before the fence avoids a download while the source is fenced. etcd 3.4 needs that
+    /// download anyway, so the early call does nothing there.
     pub(super) async fn complete(&mut self, is_fenced: bool) -> Result<Option<Users>, Stop> {
         self.download = None;
         let (is_enabled, revision) = self.source.auth_status().await?;

@@ -1,4 +1,5 @@
-//! The driver's connection to its member: each answer is followed by a new report.
+//! The import driver's link to its member. The member sends a report, the driver responds with an action, and
+//! a new report follows.
 
 use quorra_core::plant::Bug;
 use quorra_core::replica::{ImportInspection, ImportNext, ImportReport, JobId};
@@ -72,7 +73,7 @@ impl<'a, E: Environment, M: Member> Link<'a, E, M> {
         self.report().inspection.clone().ok_or(Stop::Interrupted)
     }
 
-    /// Has a step applied.
+    /// Proposes a step, and waits until it is applied.
     pub(super) async fn step(&mut self, step: Step) -> Result<(), Stop> {
         let before = self.report().progress.clone();
         // The leader may be unable to propose for a moment.
@@ -89,7 +90,7 @@ impl<'a, E: Environment, M: Member> Link<'a, E, M> {
         }
     }
 
-    /// Has it recorded why the import does not advance; empty if it does.
+    /// Records why the import does not advance. An empty text clears the problem.
     pub(super) async fn problem(&mut self, text: &str) -> Result<(), Stop> {
         let is_known = self.report().progress.problem == text;
         self.exchange(if is_known { ImportNext::Report } else { ImportNext::Problem(text.into()) })
@@ -101,7 +102,7 @@ impl<'a, E: Environment, M: Member> Link<'a, E, M> {
         self.report().watch.as_ref().map(|watch| watch.observed.clone()).unwrap_or_default()
     }
 
-    /// Has a part of that changed.
+    /// Changes a part of the recorded observations.
     pub(super) async fn record(
         &mut self,
         change: impl FnOnce(&mut Observation),
@@ -111,7 +112,7 @@ impl<'a, E: Environment, M: Member> Link<'a, E, M> {
         self.observed(&seen).await
     }
 
-    /// Has the result of a check recorded, unless the import has no replicated state for it.
+    /// Records the result of a check, unless the import has no replicated state for it.
     pub(super) async fn observed(&mut self, seen: &Observation) -> Result<(), Stop> {
         while self.report().watch.as_ref().is_some_and(|watch| watch.observed != *seen) {
             self.exchange(ImportNext::Observed(Box::new(seen.clone()))).await?;

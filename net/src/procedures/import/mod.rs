@@ -57,7 +57,7 @@ use crate::proto::{WatchCreateRequest, WatchResponse};
 /// The limit for one request to the source.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Time, the log, and the way to the source.
+/// The clock, the log, and network access to the source.
 pub trait Environment {
     /// See [`Connection`].
     type Connection: Connection;
@@ -98,7 +98,7 @@ pub trait Connection {
     /// A snapshot file.
     type Snapshot: File<Error: Display>;
 
-    /// For messages.
+    /// The endpoint's name for error messages and log lines.
     fn endpoint(&self) -> String;
     /// Calls a unary method, given as `package.Service/Method`. It may be sent more than once.
     fn call<A: Message + Default>(

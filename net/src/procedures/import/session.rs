@@ -126,7 +126,8 @@ struct Session<'a, 'l, E: Environment, M> {
     access: Access<'a, E>,
     /// The leases that were copied, with their TTLs.
     leases: BTreeMap<LeaseId, u64>,
-    /// Whether this connection's source was compared with the copy at its very revision, or has given it.
+    /// Whether this connection's source was compared with the copy at the copy's exact revision, or has
+    /// supplied the copy.
     is_proven: bool,
     /// A comparison has found that the source has other keys than the copy.
     differs: bool,
@@ -237,7 +238,8 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         let users = Users::of_snapshot(&bolt).map_err(damaged)?;
         self.leases.clear();
         self.read_leases().await?;
-        // The old copy goes only now, when its replacement has been read and is known to continue it.
+        // The old copy is dropped only after the new snapshot has been read and is known to continue its
+        // history.
         if feed.revision < old_copy::newest_revision(self.link.report()) {
             return Err(gone_back(feed.revision, self.link.report()));
         }
@@ -258,7 +260,8 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
             self.grant(revoked).await?;
             self.propose(step).await?;
         }
-        // Nobody may read the copy with the users of a snapshot that has taken long to load.
+        // Refresh the users before the copy becomes readable: after a long load, the snapshot's may be
+        // outdated.
         let users = self.access.follow().await;
         let is_same = source.header().await.is_ok_and(|it| it.revision >= feed.revision);
         let users = users.ok().filter(|_| is_same);
@@ -356,7 +359,8 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         }
     }
 
-    /// Applies users that were just read. Those of a wiped source would open the copy to everybody.
+    /// Applies users that were just read. It first checks the source, because a wiped source's users would
+    /// disable authentication on the copy.
     async fn copy_users(
         &mut self,
         users: Option<Users>,
@@ -407,7 +411,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         self.link.step(self.all_leases()).await
     }
 
-    /// The number that linearizable reads wait for, if any do.
+    /// The sequence number that pending linearizable reads wait for, if there are any.
     fn waiting_reads(&self) -> Option<u64> {
         let watch = self.link.report().watch.as_ref()?;
         (watch.reads_wanted > watch.reads_served).then_some(watch.reads_wanted)
@@ -521,7 +525,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
             self.copy_leases().await?;
             Fingerprint::of(self.link).await
         };
-        // An error of the source must not interrupt a turn with the member.
+        // An error from the source must not cancel an exchange with the member halfway.
         let (theirs, own) = both(async { Ok(source.hash().await) }, copying).await?;
         let theirs = theirs?;
         let own = match theirs.compact_revision > self.link.report().compact_revision {

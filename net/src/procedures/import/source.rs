@@ -51,7 +51,7 @@ const ADVICE: [(&[&str], &str); 5] = [
 ];
 
 impl CallError {
-    /// The error of a call that was made in order to do this, with advice if there is some.
+    /// Converts the error to "cannot `doing`", with advice if the cause is a known one.
     pub(super) fn describe(&self, doing: &str) -> Stop {
         let reason = &self.text;
         let advice =
@@ -79,13 +79,13 @@ pub(super) struct Alarms {
     pub(super) has_other: bool,
 }
 
-/// One member of the source. Using only one makes its answers follow each other in time.
+/// One member of the source. Using only one ensures that a later response never shows an older state.
 pub struct Source<'a, E: Environment> {
     env: &'a E,
     connection: E::Connection,
     /// Zero if any cluster will do.
     cluster: u64,
-    /// For one request.
+    /// The timeout of one request.
     limit: Duration,
 }
 

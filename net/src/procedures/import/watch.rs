@@ -25,7 +25,7 @@ use super::{Connection, Environment, Member, Source, Stop};
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The limit for one request. After it, the other endpoints are tried.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// What one check spends on slipped writes, on leases, and on metrics.
+/// The time that one check may spend on each of these: slipped writes, leases and metrics.
 const BUDGET: Duration = Duration::from_millis(500);
 const METRICS_INTERVAL: Duration = Duration::from_secs(5);
 /// How much later than before a lease must end to count as renewed. The source rounds to seconds.
@@ -68,12 +68,12 @@ pub(super) async fn run<E: Environment, M: Member>(
 struct Watch<'a, 'l, E, M> {
     env: &'a E,
     link: &'a mut Link<'l, E, M>,
-    /// As it was when this leader began.
+    /// The replicated state at the time when this leader started checking.
     state: SourceWatch,
     seen: Observation,
     /// The keys of slipped writes were read up to this revision.
     listed: i64,
-    /// When each living lease ends at the source, and whether that has moved.
+    /// When each live lease expires at the source, and whether it has been renewed there.
     ends: BTreeMap<LeaseId, (Instant, bool)>,
     metrics_due: Instant,
 }

@@ -24,32 +24,32 @@ messages! {
 
     AuthStatusResponse {
         1 header: Option<ResponseHeader>,
-        /// Whether the rules count.
+        /// Whether authentication is enabled.
         2 enabled: bool,
-        /// How many changes there were.
+        /// The revision of the auth store.
         3 auth_revision "authRevision": u64,
     }
 
     AuthenticateRequest {
         /// The user.
         1 name: String,
-        /// His password, as it is.
+        /// The plaintext password.
         2 password: String,
     }
 
     AuthenticateResponse {
         1 header: Option<ResponseHeader>,
-        /// By which the user is known.
+        /// The token that authenticates later requests.
         2 token: String,
     }
 
     AuthUserAddRequest {
         /// The user.
         1 name: String,
-        /// His password, as it is.
+        /// The plaintext password.
         2 password: String,
         3 options: Option<UserAddOptions>,
-        /// Not looked at: members make it of the password.
+        /// Ignored: the member hashes `password` itself.
         4 hashed_password "hashedPassword": String,
     }
 
@@ -84,9 +84,9 @@ messages! {
     AuthUserChangePasswordRequest {
         /// The user.
         1 name: String,
-        /// His password, as it is.
+        /// The new plaintext password.
         2 password: String,
-        /// Instead of a password, what one was hashed to, as base64. Nobody logs in with it.
+        /// A base64 password hash, given instead of `password`. It cannot be used to log in.
         3 hashed_password "hashedPassword": String,
     }
 
@@ -95,7 +95,7 @@ messages! {
     }
 
     AuthUserGrantRoleRequest {
-        /// Whom.
+        /// The user that gets the role.
         1 user: String,
         2 role: String,
     }
@@ -105,7 +105,7 @@ messages! {
     }
 
     AuthUserRevokeRoleRequest {
-        /// From whom.
+        /// The user that loses the role.
         1 name: String,
         2 role: String,
     }
@@ -158,9 +158,9 @@ messages! {
 
     AuthRoleRevokePermissionRequest {
         1 role: String,
-        /// As it was granted.
+        /// The key of the granted permission.
         2 key: Bytes,
-        /// As it was granted.
+        /// The range end of the granted permission.
         3 range_end: Bytes,
     }
 
@@ -173,7 +173,7 @@ messages! {
     package "authpb";
 
     UserAddOptions {
-        /// He is known by a certificate alone.
+        /// The user has no password, and authenticates only with a client certificate.
         1 no_password: bool,
     }
 

@@ -7,18 +7,18 @@ messages! {
     package "etcdserverpb";
 
     MemberAddRequest {
-        /// Where other members will reach it.
+        /// The new member's peer URLs.
         1 peer_urls "peerURLs": Vec<String>,
-        /// Whether it counts in no quorum.
+        /// Add the member as a non-voting learner.
         2 is_learner "isLearner": bool,
     }
 
     MemberAddResponse {
         /// Without a revision.
         1 header: Option<ResponseHeader>,
-        /// The new one.
+        /// The added member.
         2 member: Option<Member>,
-        /// All of them, by id.
+        /// All members, sorted by ID.
         3 members: Vec<Member>,
     }
 
@@ -26,16 +26,16 @@ messages! {
         1 id "ID": u64,
         /// Empty until it has started.
         2 name: String,
-        /// For members.
+        /// The URLs for peer traffic.
         3 peer_urls "peerURLs": Vec<String>,
         /// For clients; empty until it has started.
         4 client_urls "clientURLs": Vec<String>,
-        /// Whether it counts in no quorum.
+        /// Whether the member is a non-voting learner.
         5 is_learner "isLearner": bool,
     }
 
     MemberRemoveRequest {
-        /// Whom.
+        /// The member to remove.
         1 id "ID": u64,
     }
 
@@ -45,9 +45,9 @@ messages! {
     }
 
     MemberUpdateRequest {
-        /// Whom.
+        /// The member to update.
         1 id "ID": u64,
-        /// Where other members reach it from now on.
+        /// Its new peer URLs.
         2 peer_urls "peerURLs": Vec<String>,
     }
 
@@ -57,19 +57,19 @@ messages! {
     }
 
     MemberListRequest {
-        /// Ask the leader first.
+        /// Use a linearizable read instead of the local state.
         1 linearizable: bool,
     }
 
     MemberListResponse {
         /// Without a revision.
         1 header: Option<ResponseHeader>,
-        /// By id.
+        /// All members, sorted by ID.
         2 members: Vec<Member>,
     }
 
     MemberPromoteRequest {
-        /// Whom.
+        /// The learner to promote.
         1 id "ID": u64,
     }
 

@@ -9,9 +9,9 @@ messages! {
     package "v3lockpb";
 
     LockRequest {
-        /// What is contended for.
+        /// The name of the lock.
         1 name: Bytes,
-        /// Under which lease; zero is a new one.
+        /// The lease that holds the lock. Zero grants a new one.
         2 lease: i64,
     }
 
@@ -22,7 +22,7 @@ messages! {
     }
 
     UnlockRequest {
-        /// What `Lock` has answered.
+        /// The key that `Lock` returned.
         1 key: Bytes,
     }
 
@@ -35,35 +35,35 @@ messages! {
     package "v3electionpb";
 
     CampaignRequest {
-        /// What is contended for.
+        /// The name of the election.
         1 name: Bytes,
-        /// Under which lease; zero is a new one.
+        /// The lease that holds the leadership. Zero grants a new one.
         2 lease: i64,
-        /// What a leader has to say.
+        /// The value to proclaim once elected.
         3 value: Bytes,
     }
 
     CampaignResponse {
         1 header: Option<ResponseHeader>,
-        /// What the leader proves himself with.
+        /// Identifies the leader in `Proclaim` and `Resign`.
         2 leader: Option<LeaderKey>,
     }
 
     LeaderKey {
-        /// Of which election.
+        /// The name of the election.
         1 name: Bytes,
         /// As long as it exists, its owner leads.
         2 key: Bytes,
         /// The revision that created the key.
         3 rev: i64,
-        /// The key's.
+        /// The lease of the key.
         4 lease: i64,
     }
 
     ProclaimRequest {
-        /// Who leads.
+        /// The leader key that `Campaign` returned.
         1 leader: Option<LeaderKey>,
-        /// What he has to say from now on.
+        /// The leader's new value.
         2 value: Bytes,
     }
 
@@ -72,7 +72,7 @@ messages! {
     }
 
     LeaderRequest {
-        /// Of which election.
+        /// The name of the election.
         1 name: Bytes,
     }
 
@@ -82,7 +82,7 @@ messages! {
     }
 
     ResignRequest {
-        /// Who leads.
+        /// The leader key that `Campaign` returned.
         1 leader: Option<LeaderKey>,
     }
 

@@ -12,9 +12,9 @@ messages! {
         1 key: Bytes,
         /// Empty: only the key. One zero byte: all keys from there. Else where the range ends.
         2 range_end: Bytes,
-        /// The most pairs to answer; none if not positive.
+        /// The maximum number of pairs to return. Unlimited if not positive.
         3 limit: i64,
-        /// At which revision; the present one if not positive.
+        /// The revision to read. The current one if not positive.
         4 revision: i64,
         5 sort_order: i32 as SortOrder,
         6 sort_target: i32 as SortTarget,
@@ -38,16 +38,16 @@ messages! {
         1 header: Option<ResponseHeader>,
         /// In the order that was asked for.
         2 kvs: Vec<KeyValue>,
-        /// The limit has cut the range.
+        /// Whether the limit has left out some keys.
         3 more: bool,
-        /// All keys of the range.
+        /// The total number of keys in the range.
         4 count: i64,
     }
 
     ResponseHeader {
-        /// The cluster.
+        /// The cluster ID.
         1 cluster_id: u64,
-        /// Who answers.
+        /// The ID of the responding member.
         2 member_id: u64,
         /// The store's revision.
         3 revision: i64,
@@ -66,7 +66,7 @@ messages! {
         2 value: Bytes,
         /// The lease to attach; zero is none.
         3 lease: i64,
-        /// Answer the pair before.
+        /// Return the previous key-value pair.
         4 prev_kv: bool,
         /// Keep the value.
         5 ignore_value: bool,
@@ -85,24 +85,24 @@ messages! {
         1 key: Bytes,
         /// As in a range.
         2 range_end: Bytes,
-        /// Answer the pairs before.
+        /// Return the deleted key-value pairs.
         3 prev_kv: bool,
     }
 
     DeleteRangeResponse {
         1 header: Option<ResponseHeader>,
-        /// How many keys.
+        /// The number of deleted keys.
         2 deleted: i64,
-        /// They, if that was asked for.
+        /// The deleted pairs, if `prev_kv` was set.
         3 prev_kvs: Vec<KeyValue>,
     }
 
     TxnRequest {
         /// All must hold.
         1 compare: Vec<Compare>,
-        /// What is done then.
+        /// The operations to run if all comparisons hold.
         2 success: Vec<RequestOp>,
-        /// What is done otherwise.
+        /// The operations to run otherwise.
         3 failure: Vec<RequestOp>,
     }
 
@@ -133,7 +133,7 @@ messages! {
             2 Put "request_put": PutRequest,
             /// A removal.
             3 DeleteRange "request_delete_range": DeleteRangeRequest,
-            /// A transaction within.
+            /// A nested transaction.
             4 Txn "request_txn": TxnRequest,
         }
     }
@@ -148,13 +148,13 @@ messages! {
 
     ResponseOp {
         oneof response: ResponseOpKind {
-            /// Of a read.
+            /// The response to a range.
             1 Range "response_range": RangeResponse,
-            /// Of a write.
+            /// The response to a put.
             2 Put "response_put": PutResponse,
-            /// Of a removal.
+            /// The response to a deletion.
             3 DeleteRange "response_delete_range": DeleteRangeResponse,
-            /// Of a transaction within.
+            /// The response to a nested transaction.
             4 Txn "response_txn": TxnResponse,
         }
     }
@@ -162,7 +162,7 @@ messages! {
     CompactionRequest {
         /// Reads below it fail afterwards.
         1 revision: i64,
-        /// Answer when what nobody can read any more is gone.
+        /// Respond only after the compacted revisions have been removed.
         2 physical: bool,
     }
 
@@ -176,9 +176,9 @@ messages! {
 
     KeyValue {
         1 key: Bytes,
-        /// When it was created last.
+        /// The revision at which the key was last created.
         2 create_revision: i64,
-        /// When it was changed last.
+        /// The revision at which the key was last modified.
         3 mod_revision: i64,
         /// How often it was written since it was created.
         4 version: i64,

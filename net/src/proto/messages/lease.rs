@@ -52,9 +52,9 @@ messages! {
     LeaseTimeToLiveResponse {
         1 header: Option<ResponseHeader>,
         2 id "ID": i64,
-        /// What it has left, in seconds; -1 if there is no such lease.
+        /// The remaining TTL in seconds, or -1 if there is no such lease.
         3 ttl "TTL": i64,
-        /// What it was granted.
+        /// The granted TTL, in seconds.
         4 granted_ttl "grantedTTL": i64,
         /// Its keys, if they were asked for.
         5 keys: Vec<Bytes>,

@@ -10,19 +10,19 @@ messages! {
 
     AlarmRequest {
         1 action: i32 as AlarmAction,
-        /// Whose; GET does not look at it.
+        /// The member that the alarm concerns. GET ignores it.
         2 member_id "memberID": u64,
         3 alarm: i32 as AlarmType,
     }
 
     AlarmResponse {
         1 header: Option<ResponseHeader>,
-        /// Those that were asked for, or changed.
+        /// The alarms that were listed or changed.
         2 alarms: Vec<AlarmMember>,
     }
 
     AlarmMember {
-        /// Whose.
+        /// The member that the alarm concerns.
         1 member_id "memberID": u64,
         2 alarm: i32 as AlarmType,
     }
@@ -31,7 +31,7 @@ messages! {
 
     StatusResponse {
         1 header: Option<ResponseHeader>,
-        /// The release that is spoken.
+        /// The etcd version that this member reports.
         2 version: String,
         /// Bytes on disk.
         3 db_size "dbSize": i64,
@@ -43,24 +43,24 @@ messages! {
         6 raft_term "raftTerm": u64,
         /// The applied index.
         7 raft_applied_index "raftAppliedIndex": u64,
-        /// What is wrong.
+        /// The member's alarms and health errors.
         8 errors: Vec<String>,
         /// Bytes that hold content.
         9 db_size_in_use "dbSizeInUse": i64,
         /// Whether this member is a learner.
         10 is_learner "isLearner": bool,
-        /// Of which release the data is; empty while the cluster has not decided.
+        /// The etcd storage version. Empty until the cluster version is decided.
         11 storage_version "storageVersion": String,
         /// `--quota-backend-bytes`; zero is none.
         12 db_size_quota "dbSizeQuota": i64,
-        /// Always there.
+        /// Always set.
         13 downgrade_info "downgradeInfo": Option<DowngradeInfo>,
     }
 
     DowngradeInfo {
-        /// Whether the cluster is on its way back to an earlier release.
+        /// Whether a downgrade is in progress.
         1 enabled: bool,
-        /// To which: `3.6.0`.
+        /// The target version, such as `3.6.0`.
         2 target_version "targetVersion": String,
     }
 
@@ -79,7 +79,7 @@ messages! {
     }
 
     HashKvRequest "HashKVRequest" {
-        /// Up to which revision; zero is the present.
+        /// The last revision to hash. Zero means the current one.
         1 revision: i64,
     }
 
@@ -87,27 +87,27 @@ messages! {
         1 header: Option<ResponseHeader>,
         /// CRC-32C.
         2 hash: u32,
-        /// Which compaction the history had seen.
+        /// The compacted revision at the time of hashing.
         3 compact_revision: i64,
-        /// Up to which revision it is.
+        /// The last revision that the hash covers.
         4 hash_revision: i64,
     }
 
     SnapshotRequest {}
 
     SnapshotResponse {
-        /// Never there.
+        /// Never set.
         1 header: Option<ResponseHeader>,
-        /// What is left of the file behind this part.
+        /// The bytes of the file that remain after this chunk.
         2 remaining_bytes: u64,
-        /// The next part; behind the last one the checksum of all.
+        /// The next chunk. After the last chunk, one more message carries the file's checksum.
         3 blob: Bytes,
-        /// The cluster's release: `etcdctl snapshot save` tells it.
+        /// The cluster version, which `etcdctl snapshot save` prints.
         4 version: String,
     }
 
     MoveLeaderRequest {
-        /// Who is to lead.
+        /// The member to transfer leadership to.
         1 target_id "targetID": u64,
     }
 
@@ -117,13 +117,13 @@ messages! {
 
     DowngradeRequest {
         1 action: i32 as DowngradeAction,
-        /// To which release.
+        /// The target version.
         2 version: String,
     }
 
     DowngradeResponse {
         1 header: Option<ResponseHeader>,
-        /// The cluster's: `3.7`.
+        /// The cluster version, such as `3.7`.
         2 version: String,
     }
 }

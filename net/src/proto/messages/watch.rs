@@ -12,9 +12,9 @@ messages! {
         oneof request "request_union": WatchRequestKind {
             /// Begins a watch.
             1 Create "create_request": WatchCreateRequest,
-            /// Ends one.
+            /// Cancels a watch.
             2 Cancel "cancel_request": WatchCancelRequest,
-            /// Asks how far the stream's watches have come.
+            /// Requests a progress notification for the stream.
             3 Progress "progress_request": WatchProgressRequest,
         }
     }
@@ -24,16 +24,16 @@ messages! {
         1 key: Bytes,
         /// As in a range.
         2 range_end: Bytes,
-        /// The first revision that is told; zero is the next one.
+        /// The first revision to report. Zero means the next one.
         3 start_revision: i64,
-        /// Tell now and then how far the watch has come.
+        /// Send periodic progress notifications.
         4 progress_notify: bool,
         5 filters: Vec<i32> as FilterType,
-        /// Tell the pair before each event.
+        /// Include the previous key-value pair in each event.
         6 prev_kv: bool,
-        /// The id that the client wants; zero is any.
+        /// The watch ID to use. Zero lets the server choose.
         7 watch_id: i64,
-        /// Split answers that are too long.
+        /// Split large responses into fragments.
         8 fragment: bool,
     }
 
@@ -45,17 +45,17 @@ messages! {
 
     WatchResponse {
         1 header: Option<ResponseHeader>,
-        /// Of which watch; -1 of none or all.
+        /// The watch ID, or -1 if the response concerns no single watch.
         2 watch_id: i64,
-        /// The watch begins.
+        /// This is the response to a create request.
         3 created: bool,
-        /// It is over.
+        /// The watch was canceled.
         4 canceled: bool,
-        /// Why, if it wanted events that are gone.
+        /// The compacted revision, if the watch was canceled because its events were compacted.
         5 compact_revision: i64,
-        /// Why, else.
+        /// The reason for any other cancellation.
         6 cancel_reason: String,
-        /// More of the same answer follows.
+        /// More fragments of this response follow.
         7 fragment: bool,
         /// In the order of their revisions.
         11 events: Vec<Event>,
@@ -67,9 +67,9 @@ messages! {
 
     Event {
         1 kind "type": i32 as EventType,
-        /// The pair as it is now; of one that was removed the key, and when.
+        /// The new key-value pair. For a deletion, only the key and the deletion's revision.
         2 kv: Option<KeyValue>,
-        /// The pair before, if that was asked for.
+        /// The previous pair, if `prev_kv` was set.
         3 prev_kv: Option<KeyValue>,
     }
 }
