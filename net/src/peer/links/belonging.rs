@@ -5,11 +5,11 @@
 //! `--peer-secret-file`, the secret replaces the cluster key from the first handshake on.
 //!
 //! ```text
-//! this member      who calls                       is
-//! has the key      proves that it belongs          heard, whether the log names it yet or not
-//!                  does not, within seconds        refused; nothing that it said counts
-//! has none yet     is named by the log             heard
-//!                  is not, but neither is this     heard: nothing else is possible
+//! this member      the caller                      is
+//! has the key      proves that it belongs          accepted, even if it is not listed yet
+//!                  does not, within seconds        refused; its messages have no effect
+//! has none yet     is in the member list           accepted
+//!                  is not, but neither is this     accepted, because it may be the leader
 //!                  member (it joins), or no key
 //!                  has come for KEYLESS_TIME
 //!                  is not                          refused
