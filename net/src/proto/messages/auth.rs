@@ -86,7 +86,7 @@ messages! {
         1 name: String,
         /// The new plaintext password.
         2 password: String,
-        /// A base64 password hash, given instead of `password`. It cannot be used to log in.
+        /// A base64 password hash, given instead of `password`. It is used only if `password` is empty.
         3 hashed_password "hashedPassword": String,
     }
 
