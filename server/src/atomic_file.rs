@@ -27,7 +27,7 @@ impl AtomicFile {
     /// Begins a file with these permissions. An existing one stays until [`Self::publish`].
     ///
     /// # Errors
-    /// The operating system's.
+    /// If the temporary file cannot be created.
     pub fn create(path: &Path, mode: u32) -> io::Result<Self> {
         for _ in 0..ATTEMPTS {
             let random = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
@@ -68,7 +68,7 @@ impl AtomicFile {
     /// Syncs the file, and gives it its name.
     ///
     /// # Errors
-    /// The operating system's.
+    /// If an fsync or the rename fails.
     pub fn publish(self) -> io::Result<()> {
         crate::os::sync_all(&self.file)?;
         fs::rename(&self.temporary, &self.path)?;

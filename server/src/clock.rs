@@ -1,4 +1,4 @@
-//! The two clocks, read once for each turn of the reactor.
+//! The monotonic and wall clocks, read once per event-loop iteration.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -17,7 +17,7 @@ impl Clock {
         Self { start: std::time::Instant::now() }
     }
 
-    /// Both times.
+    /// Reads both clocks.
     #[must_use]
     pub fn now(&self) -> Now {
         Now { monotonic: self.monotonic(), wall: wall() }
@@ -30,7 +30,7 @@ impl Clock {
     }
 }
 
-/// The wall time; a machine set before 1970 counts as being there.
+/// The wall time. A clock set before 1970 reads as the Unix epoch.
 fn wall() -> WallTime {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     WallTime(i64::try_from(since.as_nanos()).unwrap_or(i64::MAX))

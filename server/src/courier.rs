@@ -1,4 +1,4 @@
-//! The way from a worker thread back to the event loop.
+//! The channel that returns job results from worker threads to the event loop.
 
 use std::sync::Arc;
 use std::sync::mpsc::Sender;

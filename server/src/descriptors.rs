@@ -28,13 +28,13 @@ pub(crate) fn limit() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-/// The connections that fit below a limit of descriptors.
+/// The connection limit for a given file descriptor limit.
 #[must_use]
 pub fn connections_max(limit: u64) -> usize {
     usize::try_from(limit.saturating_sub(RESERVED).max(limit / 2)).unwrap_or(usize::MAX)
 }
 
-/// The TLS handshakes that each kind of listener may have under way below a limit of descriptors.
+/// The limit on concurrent TLS handshakes per kind of listener, for a given file descriptor limit.
 #[must_use]
 pub fn handshakes_max(limit: u64) -> usize {
     usize::try_from(limit / 16).unwrap_or(usize::MAX).clamp(4, 512)

@@ -21,7 +21,7 @@ impl Entropy {
         Ok(u64::from_le_bytes(bytes))
     }
 
-    /// As many bytes that nobody can guess.
+    /// Returns `length` cryptographically random bytes.
     pub fn secret(&mut self, length: usize) -> io::Result<Bytes> {
         let mut secret = vec![0; length];
         fill(&mut secret)?;

@@ -1,7 +1,7 @@
 //! What a stopped member would start with, for `quorractl doctor --data-dir`.
 //!
-//! It is the recovery of a real start, so every checksum is checked by the same code; but nothing is
-//! written, and a read-only copy does as well.
+//! Inspection runs the same recovery code as a real start, so it verifies every checksum. It writes nothing,
+//! and works on a read-only copy.
 
 use std::path::Path;
 
@@ -14,7 +14,7 @@ use crate::data_dir::{Contents, DataDir, DataDirError, SetAside, recorded_wal_di
 use crate::flags::{self, Asked};
 use crate::start;
 
-/// What a start would come to.
+/// The outcome that starting the member would have.
 pub enum Inspected {
     /// The member, and the unsynced end of its log that it would drop.
     Whole(Box<Replica>, Option<wal::Tail>),
@@ -24,7 +24,7 @@ pub enum Inspected {
 
 /// A stopped member and its directory, which stays locked for reading.
 pub struct Inspection {
-    /// What a start would come to.
+    /// The outcome that starting the member would have.
     pub member: Inspected,
     /// Where it was read from.
     pub directory: DataDir,
@@ -33,12 +33,12 @@ pub struct Inspection {
 /// Reads all of a data directory, which takes as much memory as its member would.
 ///
 /// # Errors
-/// In the operator's words: the member runs, the directory holds none, or it may not be read.
+/// If the member is running, or the directory holds no member or is unreadable.
 pub fn inspect(root: &Path) -> Result<Inspected, String> {
     inspect_with_wal_dir(root, None).map(|inspection| inspection.member)
 }
 
-/// The same if the WAL is no longer where the member last had it.
+/// Like `inspect`, with `wal_dir` overriding the WAL directory that the member last used.
 ///
 /// # Errors
 /// See [`inspect`].
@@ -91,7 +91,7 @@ pub(crate) fn read(directory: &DataDir) -> Result<Inspected, String> {
     loop {
         match recovery.next(bytes.take()) {
             RecoveryStep::Read(read) => bytes = directory.read(read).ok(),
-            // They write again what is there, for a member that is going to rely on it.
+            // Recovery rewrites existing data to make it durable, which only a running member needs.
             RecoveryStep::Write(_) => {}
             RecoveryStep::Ready(replica) => {
                 return Ok(Inspected::Whole(replica, recovery.dropped()));

@@ -1,16 +1,14 @@
-//! The production driver of [`quorra_net::host::Host`]: what only an operating system can give.
+//! The production driver of [`quorra_net::host::Host`]: sockets, files, clocks and threads.
 //!
 //! To run a member inside your own program, see [`embed`].
 //!
-//! The one idea: everything a member decides is decided in `quorra-core`, everything it says is
-//! said in `quorra-net`; this crate waits, and carries bytes. One thread runs the `reactor` and
-//! with it the whole member; beside it are only the two threads of the disk's lanes, the
-//! two that hash passwords ([`workers`]), one that exports traces if there are any ([`otlp`]),
-//! one that reads when certificates end, those of [`backup`] and [`live_import`], and short-lived ones that resolve names.
+//! A member's logic is in `quorra-core` and its wire protocols are in `quorra-net`. This crate performs the
+//! I/O. One thread runs the event loop (`reactor`), and with it the whole member. Background threads write
+//! the WAL and checkpoints, hash passwords ([`workers`]), export traces ([`otlp`]), check certificate expiry,
+//! run [`backup`] and [`live_import`], and resolve host names.
 //!
-//! A start, from top to bottom: [`flags`], the data directory, [`bootstrap`] (only for a member
-//! without data), recovery, `reactor`. Deliberately absent: any decision about protocol or
-//! consensus.
+//! Startup goes through [`flags`], the data directory, [`bootstrap`] (only for a member without data),
+//! recovery and `reactor`, in that order. No protocol or consensus decision belongs in this crate.
 
 pub mod atomic_file;
 pub mod backup;

@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
-/// What is freed goes back to the system within a second: `--memory-limit` goes by what the system
-/// counts, and a member that was once full would refuse writes for good.
+/// jemalloc returns freed memory to the OS within a second. `--memory-limit` is compared with resident
+/// memory, so a member that reached the limit once would otherwise reject writes forever.
 #[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

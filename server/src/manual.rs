@@ -1,7 +1,7 @@
 //! Man pages, made from the same declarations that parse the command line.
 //!
-//! One page holds a program with all its verbs. Their arguments are known only from their usage
-//! lines, because they are parsed in etcd's way.
+//! One page covers a binary and all its subcommands. Positional arguments appear only in the usage lines,
+//! because they are parsed as etcd parses them.
 
 use std::io;
 
@@ -12,7 +12,7 @@ use clap_mangen::roff::{Roff, roman};
 /// The width of a flag's help, without its indentation.
 const WIDTH: usize = 88;
 
-/// A page of section 1 in roff, as far as it is written.
+/// A section 1 man page under construction, in roff.
 #[derive(Debug)]
 pub struct Manual(String);
 
@@ -43,13 +43,13 @@ impl Manual {
         Self(format!("{}.SH {title}\n{}", self.0, paragraphs(text)))
     }
 
-    /// Adds a section with all verbs below a command, and their own flags.
+    /// Adds a section that lists all subcommands and their flags.
     #[must_use]
     pub fn verbs(self, title: &str, command: &Command) -> Self {
         Self(format!("{}.SH {title}\n{}", self.0, subcommands(command)))
     }
 
-    /// The whole page, which ends by naming the other program's.
+    /// Finishes the page with a reference to the man page of `program`.
     #[must_use]
     pub fn see_also(self, program: &str) -> String {
         format!("{}.SH SEE ALSO\n.BR {program} (1)\n", self.0)

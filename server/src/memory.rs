@@ -1,15 +1,14 @@
-//! How much memory this process takes, and how much it may.
+//! Measures the memory usage of this process, and determines its limit.
 //!
-//! The limit is that of `--memory-limit`, or four fifths of what the machine or the process's control
-//! group has: whoever waits until the system has none left is killed by it. The latter is read again
-//! every second, because a container can be resized while it runs.
+//! The limit is `--memory-limit`, or 80% of the memory of the machine or cgroup, which leaves headroom before
+//! an OOM kill. The default is recomputed every second, because a running container can be resized.
 
 use quorra_core::limits::{INFLIGHT_BYTES_MAX, LOG_TAIL_BYTES_MAX, SNAPSHOT_PART_BYTES};
 use quorra_core::time::{Duration, Instant};
 
 use crate::os::{self, ResidentMemory};
 
-/// How often it is measured: a system call of a few microseconds.
+/// How often memory usage is measured. The system call takes a few microseconds.
 const INTERVAL: Duration = Duration::from_millis(50);
 /// A small limit is checked more often, so that writes of 1 GB/s pass it by about 2% at most.
 const LIMIT_BYTES_PER_MICROSECOND: u64 = 50_000;
@@ -35,8 +34,8 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// What the flag says: zero leaves it to the machine. None if there is no limit, or nothing to
-    /// measure with.
+    /// `bytes_max` is `--memory-limit`, where zero selects the default. Returns `None` if there is no limit,
+    /// or usage cannot be measured.
     #[must_use]
     pub fn limited(bytes_max: Option<u64>) -> Option<Self> {
         let (bytes_max, next_limit) = match bytes_max? {
@@ -53,7 +52,7 @@ impl Memory {
         self.bytes_max
     }
 
-    /// How full it is, if it is time to look: what is taken, and the limit.
+    /// Returns the resident bytes and the limit, if a measurement is due.
     pub fn measure(&mut self, now: Instant) -> Option<(u64, u64)> {
         if now < self.next {
             return None;
@@ -90,7 +89,7 @@ pub(crate) fn snapshot_part_bytes(flag: Option<u64>) -> usize {
     inflight_bytes(flag) / (INFLIGHT_BYTES_MAX / SNAPSHOT_PART_BYTES)
 }
 
-/// Four fifths of what there is for this process.
+/// The default limit: 80% of the memory available to this process.
 fn suggested() -> Option<u64> {
     os::memory_bytes().map(|bytes| bytes / 5 * 4)
 }

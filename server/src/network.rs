@@ -1,7 +1,6 @@
 //! Where a member listens and how it dials, as its flags say.
 //!
-//! All files that will be needed are read before anything is listened at: what is wrong with a
-//! certificate is an error of the start.
+//! All TLS files are read before any listener opens, so an invalid certificate is a startup error.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,7 +13,7 @@ use crate::reactor::{Listening, Secure};
 use crate::tls::{ClientTls, ServerTls, Settings, self_signed, warn_about_certificates};
 use crate::urls::{Scheme, Url};
 
-/// Where the data directory keeps certificates of the member's own making (etcd).
+/// The subdirectory of the data directory for self-signed certificates, as in etcd.
 const FIXTURES: &str = "fixtures";
 
 /// The TLS of a member.
@@ -22,14 +21,14 @@ const FIXTURES: &str = "fixtures";
 pub struct MemberTls {
     clients: Option<Arc<ServerTls>>,
     peers: Option<Arc<ServerTls>>,
-    /// How it dials other members; none trusts the system's authorities.
+    /// TLS for outgoing peer connections. `None` trusts the system's CAs.
     pub dialing: Option<ClientTls>,
-    /// Where the certificates of clients' and peers' sides lie.
+    /// The TLS settings for clients and for peers.
     pub(crate) sides: Vec<Settings>,
 }
 
 impl MemberTls {
-    /// Reads certificates; makes those that the flags want made below `root`.
+    /// Loads the certificates. Generates self-signed ones under `root` if the flags request them.
     pub fn read(config: &Config, root: &Path) -> Result<Self, String> {
         let security = &config.security;
         let years = security.self_signed_years;
@@ -58,7 +57,7 @@ impl MemberTls {
             clients: server(Listener::Client, &clients, &[client_urls, metrics_urls].concat())?,
             peers: server(Listener::Peer, &peers, peer_urls)?,
             dialing: dialing(&peers)?.map(|tls| match &config.service_records {
-                // Authorities of everybody's know the domain, not its members (etcd).
+                // As in etcd, verify the discovery domain: a public CA certifies it, not each member.
                 Some(records) if peers.trusted_ca_file.is_none() => {
                     tls.with_server_name(records.domain.clone())
                 }
@@ -68,8 +67,8 @@ impl MemberTls {
         })
     }
 
-    /// The same of a proxy, which has no peers, and dials members as their clients do: with the
-    /// clients' certificates, or with the peers' if there are none (etcd).
+    /// Loads a proxy's certificates. As in etcd, a proxy connects to members with the client TLS settings, or
+    /// with the peer settings if there are none.
     pub fn of_proxy(config: &Config, root: &Path) -> Result<Self, String> {
         let security = &config.security;
         let urls = &config.listen_client_urls;
@@ -85,7 +84,7 @@ impl MemberTls {
         };
         let dials = Settings {
             self_signed: security.client_auto_tls || security.peer_auto_tls,
-            // What clients' certificates must be does not count for members'.
+            // The restrictions on client certificates do not apply to the members' certificates.
             allowed_host_names: Vec::new(),
             ..as_client
         };
@@ -129,20 +128,20 @@ impl MemberTls {
     }
 }
 
-/// How others are dialed. Without a certificate and without authorities there is nothing to read.
+/// TLS for outgoing connections. `None` if neither a certificate nor a CA is configured.
 fn dialing(settings: &Settings) -> Result<Option<ClientTls>, String> {
     let wanted = !settings.is_empty() || settings.trusted_ca_file.is_some() || settings.self_signed;
     wanted.then(|| ClientTls::of_peers(settings)).transpose()
 }
 
-/// What is spoken at one address: as in etcd, plain text and TLS may share it.
+/// The protocols served at one address. As in etcd, plaintext and TLS may share an address.
 struct Place<'a> {
     url: &'a Url,
     secure: bool,
     plain: bool,
 }
 
-/// Unix sockets and TCP never share a place.
+/// Groups URLs by address, keeping Unix sockets apart from TCP.
 fn places(urls: &[Url]) -> BTreeMap<(bool, &str), Place<'_>> {
     let mut places = BTreeMap::new();
     for url in urls {
@@ -158,7 +157,7 @@ fn places(urls: &[Url]) -> BTreeMap<(bool, &str), Place<'_>> {
     places
 }
 
-/// The settings, with a certificate of the member's own making if one is wanted and none given.
+/// Adds a self-signed certificate to the settings, if `wanted` and no certificate is configured.
 fn with_own(
     settings: &Settings,
     wanted: bool,
@@ -183,7 +182,7 @@ fn with_own(
     Ok(settings)
 }
 
-/// The words of errors and warnings are etcd's.
+/// Checks the client URLs against the TLS settings. Errors and warnings use etcd's wording.
 fn check_clients(settings: &Settings, urls: &[Url]) -> Result<(), String> {
     for url in urls {
         if !url.scheme.is_secure() && !settings.is_empty() {

@@ -12,7 +12,7 @@ use crate::workers::Workers;
 /// Where an import stores the source's snapshot, in `member/`.
 const DOWNLOAD: &str = "import.tmp";
 
-/// What the flags ask for, with their files read.
+/// The validated backup and import settings.
 pub(crate) struct Operations<'a> {
     config: &'a Config,
     source: Option<Client>,
@@ -64,7 +64,7 @@ impl<'a> Operations<'a> {
         Ok(())
     }
 
-    /// Starts their threads.
+    /// Starts the backup and import threads.
     pub(crate) fn start(self, workers: &mut Workers, paths: &Paths) -> Result<(), String> {
         let courier = workers.courier();
         let backup = self.config.backup.as_ref();

@@ -1,8 +1,8 @@
-//! Spans on their way to an OpenTelemetry collector: OTLP over HTTP, as JSON.
+//! Exports spans to an OpenTelemetry collector, as OTLP/HTTP with JSON encoding.
 //!
-//! The reactor puts them into a queue; a thread of its own sends them in batches. **The invariant**: no
-//! call ever waits for the collector. What finds the queue full, or the collector away, is dropped, and
-//! the log tells how much.
+//! The event loop queues spans, and a background thread sends them in batches. No request ever waits for the
+//! collector: if the queue is full or the collector is unreachable, spans are dropped and their number is
+//! logged.
 
 use std::io;
 use std::sync::Arc;
@@ -18,17 +18,17 @@ use crate::client::{Client, Limits, Request};
 use crate::threads;
 use crate::urls::Url;
 
-/// Spans that may wait: about a megabyte.
+/// The queue's capacity, about a megabyte.
 const QUEUE_SPANS_MAX: usize = 8_192;
 /// Spans in one request.
 const BATCH_SPANS_MAX: usize = 512;
-/// How long a span waits for others to go with it.
+/// How long the exporter waits for a batch to fill.
 const BATCH_DELAY: Duration = Duration::from_secs(1);
 /// How long a request may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a member that ends waits for its last spans to go out.
+/// How long shutdown waits for the remaining spans to be sent.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
-/// How often the log tells of dropped spans at most.
+/// The minimum interval between warnings about dropped spans.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// OTLP's `SPAN_KIND_SERVER`.
@@ -54,7 +54,7 @@ pub struct Settings {
     pub service_name: String,
     /// `service.instance.id`; empty for none.
     pub instance_id: String,
-    /// How many of a million calls that bring no trace begin one.
+    /// Samples per million requests that carry no trace context.
     pub sampling_rate: u32,
 }
 
@@ -63,7 +63,7 @@ pub struct Settings {
 pub struct Exporter {
     /// None only while it is dropped.
     queue: Option<SyncSender<Span>>,
-    /// Since the log has told of it last.
+    /// The number of spans dropped since the last warning.
     dropped: Arc<AtomicUsize>,
     /// Disconnects when the thread has ended.
     ended: Receiver<()>,
@@ -73,7 +73,7 @@ impl Exporter {
     /// Starts the thread; the collector need not be there yet.
     ///
     /// # Errors
-    /// The operating system's.
+    /// If the thread cannot be spawned.
     pub fn start(settings: Settings) -> io::Result<Self> {
         let ((queue, spans), (running, ended)) = (sync_channel(QUEUE_SPANS_MAX), channel());
         let dropped = Arc::new(AtomicUsize::new(0));

@@ -1,4 +1,4 @@
-//! `--peer-secret-file`: what an operator gives to every member of a cluster, and to nobody else.
+//! `--peer-secret-file`: the shared secret with which members authenticate each other.
 
 use std::fs::File;
 use std::io::Read;
@@ -15,11 +15,11 @@ const SECRET_BYTES_MIN: usize = 16;
 /// A larger file is not a secret.
 const SECRET_BYTES_MAX: usize = 64 << 10;
 
-/// The key that the file's content stands for. Without one, who listens where strangers may come is
-/// warned.
+/// Derives the peer key from the secret file. Without a file, warns if a peer listener is unencrypted and
+/// reachable from other hosts.
 ///
 /// # Errors
-/// When there is no secret in the file, in words for the operator.
+/// If the file is unreadable, or the secret is too short or too long.
 pub fn read(config: &Config) -> Result<Option<PeerKey>, String> {
     if let Some(key) = given(config)? {
         return Ok(Some(key));
@@ -34,7 +34,7 @@ pub fn read(config: &Config) -> Result<Option<PeerKey>, String> {
     Ok(None)
 }
 
-/// The key that the file's content stands for, without the warning.
+/// Like `read`, but does not warn about unencrypted listeners.
 pub(crate) fn given(config: &Config) -> Result<Option<PeerKey>, String> {
     let Some(path) = &config.security.peer_secret_file else { return Ok(None) };
     let text =
@@ -80,7 +80,7 @@ fn text(path: &Path) -> Result<Vec<u8>, String> {
     Ok(text)
 }
 
-/// Whether other machines reach this URL, and others on their way can read what is said.
+/// Whether this URL is unencrypted and reachable from other hosts.
 fn is_open(url: &Url) -> bool {
     url.scheme == Scheme::Http
         && url.bind_address().is_ok_and(|address| !address.ip().is_loopback())

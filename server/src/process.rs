@@ -1,6 +1,6 @@
-//! What the operating system knows of this process.
+//! The resource usage of this process, as the OS reports it.
 //!
-//! It is read when `/metrics` is asked for, and at no other time. What cannot be read is zero.
+//! Usage is read only when `/metrics` is requested. An unavailable value is reported as zero.
 
 use quorra_net::host::Measured;
 

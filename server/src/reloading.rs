@@ -1,4 +1,4 @@
-//! A value made from files, and made anew when they change.
+//! A value that is loaded from files, and reloaded when they change.
 
 use std::fmt;
 use std::fs;
@@ -25,13 +25,13 @@ pub(crate) struct Reloading<T> {
 
 struct Made<T> {
     value: Arc<T>,
-    /// As the files looked just before they were read last.
+    /// The files' metadata from just before the last load.
     stamps: Vec<Option<Stamp>>,
     checked: Instant,
 }
 
-/// What tells one content of a file from another without reading it. A file that is replaced, as
-/// by a rename or through a symbolic link, has another inode; one that is rewritten, other times.
+/// Metadata that reveals a change without reading the file. Replacing the file (by a rename or a symbolic
+/// link) changes the inode, and rewriting it changes the timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Stamp {
     device: u64,
@@ -48,7 +48,7 @@ impl<T> fmt::Debug for Reloading<T> {
 }
 
 impl<T> Reloading<T> {
-    /// Makes the first value. `what` it is stands in the log when a later one replaces it.
+    /// Loads the initial value. `what` names it in log messages about reloads.
     pub(crate) fn new(
         what: impl Into<String>,
         files: Vec<PathBuf>,

@@ -1,7 +1,7 @@
-//! Signals beside those that a reactor waits for.
+//! Signal handling outside the event loop.
 //!
-//! The first process of a container ends by a signal only if it says how: until there is a reactor, this does.
-//! Signals that mean nothing to a member end it no more than they end etcd.
+//! PID 1 in a container ignores signals for which it has no handler, so this module handles SIGTERM and
+//! SIGINT until the event loop starts. As in etcd, signals that a member does not use are ignored.
 
 use std::io;
 use std::sync::Arc;
@@ -10,18 +10,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use signal_hook::consts::{SIGALRM, SIGHUP, SIGINT, SIGTERM, SIGUSR1, SIGUSR2, SIGVTALRM};
 use signal_hook::flag;
 
-/// What a shell says of a process that a signal has ended: this and the signal's number.
+/// By shell convention, a process killed by a signal exits with this value plus the signal number.
 const ENDED_BY_SIGNAL: i32 = 128;
 
-/// Whether a start may still be ended by SIGTERM and SIGINT.
+/// Whether SIGTERM and SIGINT still exit the process immediately, as they do during startup.
 #[derive(Debug)]
 pub struct Early(Arc<AtomicBool>);
 
 impl Early {
-    /// From here on.
+    /// Installs the signal handlers.
     ///
     /// # Errors
-    /// When the system refuses.
+    /// If a handler cannot be installed.
     pub fn new() -> io::Result<Self> {
         let early = Arc::new(AtomicBool::new(true));
         if std::process::id() == 1 {
@@ -40,7 +40,7 @@ impl Early {
         Ok(Self(early))
     }
 
-    /// A reactor waits for them now.
+    /// Leaves SIGTERM and SIGINT to the event loop from now on.
     pub fn end(&self) {
         self.0.store(false, Ordering::Relaxed);
     }

@@ -1,7 +1,6 @@
 //! From flags to a running member, and to the process's exit code.
 //!
-//! Nothing is written before everything that flags can get wrong was checked: a start that fails
-//! leaves no half-made member behind.
+//! Flags are validated before member data is written, so a failed start leaves no partly created member.
 
 mod context;
 mod notices;
@@ -37,7 +36,7 @@ use crate::tokens::{AuthToken, Tokens};
 use crate::workers::Workers;
 use crate::{bootstrap, conversion, descriptors, peer_secret};
 
-/// Beside the election timeout, what connecting to an address of a peer may take (etcd).
+/// Added to the election timeout to give the dial timeout per peer address, as in etcd.
 const DIAL_TIME: Duration = Duration::from_secs(1);
 
 /// Does what the command line asks for.
@@ -64,7 +63,7 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Runs a member, or a proxy, to its end.
+/// Runs a member or a proxy until it stops.
 fn member(config: &Config, warnings: &[String], command_line: Vec<String>) -> ExitCode {
     if let Err(reason) = logging::start(&config.logging) {
         eprintln!("{reason}");
@@ -115,7 +114,7 @@ pub(crate) fn serve(
     }
 }
 
-/// Whether this start is a proxy's: a data directory that was used stays what it is.
+/// Whether to start as a proxy. The role of an existing data directory overrides the flags.
 fn is_proxy(config: &Config) -> Result<bool, DataDirError> {
     let purpose = Purpose::of(&config.data_dir)?;
     let wanted = config.proxy.mode != ProxyMode::Off;
@@ -217,7 +216,7 @@ fn host(
     data_dir: &DataDir,
     clock: Clock,
 ) -> Result<Host, StartError> {
-    // IDs of spans are seen outside, so they must not give the replica's seed away.
+    // Span IDs are public, so they use a separate seed that cannot reveal the replica's.
     let seed = Entropy::open()?.seed()?;
     let tracer = config.tracing.as_ref().map(|tracing| Tracer::new(tracing.sampling_rate, seed));
     let mut host = Host::new(options, *started.replica, clock.now())

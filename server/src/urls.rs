@@ -1,12 +1,12 @@
-//! The URLs that flags name: where to listen, and what to tell others.
+//! Listen and advertise URLs.
 //!
-//! etcd's rules: a scheme, an address with a port, and nothing behind it. Lists are sorted and
-//! free of doubles, because member ids are hashed over them.
+//! As in etcd, a URL has a scheme, a host and a port, but no path. Lists are sorted and deduplicated, because
+//! member IDs are hashed from them.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
-/// What is spoken at a URL.
+/// The transport that a URL selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scheme {
     /// TCP.
@@ -39,7 +39,7 @@ impl Scheme {
 /// A URL of a listener or of a member.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Url {
-    /// What is spoken there.
+    /// The transport.
     pub scheme: Scheme,
     /// `host:port`; for unix sockets the path.
     pub address: String,
@@ -77,7 +77,7 @@ impl Url {
         Ok(Self { scheme, address: address.to_string() })
     }
 
-    /// Reads a list separated by commas; sorted, each once.
+    /// Parses a comma-separated list, then sorts and deduplicates it.
     pub fn parse_list(text: &str) -> Result<Vec<Self>, String> {
         let mut urls =
             text.split(',').map(|url| Self::parse(url.trim())).collect::<Result<Vec<_>, _>>()?;
@@ -109,7 +109,7 @@ impl Url {
         }
     }
 
-    /// The address to listen on: an IP or `localhost`, nothing that a name server could answer.
+    /// The address to listen on. The host must be an IP address or `localhost`: DNS is not consulted.
     pub fn bind_address(&self) -> Result<SocketAddr, String> {
         let refused = || format!("expected IP in URL for binding ({self})");
         let ip = match self.host() {
@@ -120,7 +120,7 @@ impl Url {
         Ok(SocketAddr::new(ip, self.checked_port()?))
     }
 
-    /// Whether it can be listened at: a unix socket anywhere, TCP at an address.
+    /// Checks that the URL is valid for a listener: a Unix socket, or TCP with a bindable address.
     pub fn check_bindable(&self) -> Result<(), String> {
         match self.scheme {
             Scheme::Unix | Scheme::Unixs => Ok(()),

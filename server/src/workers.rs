@@ -1,10 +1,9 @@
-//! What the core must not do itself: drawing secrets, at once, and hashing passwords, on threads of
-//! their own beside the reactor's.
+//! Runs the jobs that the core delegates. Random secrets are generated inline, and passwords are hashed on
+//! worker threads.
 //!
-//! bcrypt takes tens of milliseconds of a processor by design. There is a thread for each job that
-//! the replica gives out at once; whose password is next is decided there. However many wrong
-//! passwords come, the reactor goes on hearing its peers. Signed tokens have a thread of their own: who is
-//! known waits for no password.
+//! bcrypt takes tens of milliseconds of CPU by design. The replica schedules the jobs, and there is one
+//! thread for each job that it may have in flight. A flood of wrong passwords therefore cannot stall the
+//! event loop. JWTs have a separate thread, so authenticated clients never wait behind password checks.
 
 use std::io;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -31,11 +30,11 @@ enum Hashing {
     Comparison(Password, PasswordHash),
 }
 
-/// The threads, and their way back.
+/// The worker threads' job and result channels.
 pub struct Workers {
     entropy: Entropy,
     jobs: Sender<(JobId, Hashing)>,
-    /// None if tokens are not signed.
+    /// `None` unless tokens are JWTs.
     tokens: Option<Sender<(JobId, Job)>>,
     results: Receiver<(JobId, JobResult)>,
     courier: Courier,
@@ -44,8 +43,8 @@ pub struct Workers {
 }
 
 impl Workers {
-    /// Threads that hash at this cost (`--bcrypt-cost`), and sign tokens if there is something to do it
-    /// with. They call `wake` with each result.
+    /// Starts the bcrypt threads with `cost` (`--bcrypt-cost`), and a JWT thread if `tokens` is given. They
+    /// call `wake` after each result.
     pub fn start(
         entropy: Entropy,
         cost: u32,
@@ -89,7 +88,7 @@ impl Workers {
         self.courier.clone()
     }
 
-    /// Does a job now, if that is a matter of no time, or as soon as a thread is free.
+    /// Runs a cheap job inline and returns its result. Queues any other job for a worker thread.
     pub fn begin(&mut self, id: JobId, job: Job) -> io::Result<Option<JobResult>> {
         let hashing = match job {
             Job::Secret(length) => {
@@ -156,7 +155,7 @@ fn perform(hashing: Hashing, cost: u32) -> JobResult {
                 .expect("the flag's cost is one of bcrypt's, and the system has randomness");
             JobResult::Hashed(PasswordHash(parts.format_for_version(bcrypt::Version::TwoA)))
         }
-        // A stored text that is no hash is nobody's password.
+        // A malformed stored hash matches no password.
         Hashing::Comparison(password, hash) => {
             JobResult::Verified(bcrypt::verify(&password.0, &hash.0).unwrap_or(false))
         }

@@ -20,7 +20,7 @@ pub fn timestamp(time: WallTime) -> String {
         .to_string()
 }
 
-/// To the second, for people.
+/// Formats a time for display, to the second.
 #[must_use]
 pub fn short_time(time: WallTime) -> String {
     let exact = timestamp(time).replace('T', " ");

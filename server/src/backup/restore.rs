@@ -35,7 +35,7 @@ pub struct Wanted {
     pub series: Option<String>,
     /// The point.
     pub goal: Goal,
-    /// Is told the piece that is being read, and how much of it was read.
+    /// Called with the piece that is being read, and the number of bytes read so far.
     pub on_progress: fn(&Piece, u64),
 }
 
@@ -71,8 +71,8 @@ impl Wanted {
         self.load_with(&Access::default(), None)
     }
 
-    /// The same from this cluster's own series, unless the point lies before them. This is for bringing
-    /// v3 keys back into that cluster, so a refusal offers revisions.
+    /// Like `load`, but prefers the series of `cluster` unless the point predates them. Used to restore v3
+    /// keys into that cluster, so errors suggest revisions.
     ///
     /// # Errors
     /// See [`Self::load`].
@@ -80,7 +80,7 @@ impl Wanted {
         self.load_with(&Access::default(), Some(cluster))
     }
 
-    /// Either of those, with a choice of how credentials may be obtained.
+    /// Like `load` or `load_preferring`, with a choice of how credentials may be obtained.
     ///
     /// # Errors
     /// See [`Self::load`].
@@ -213,7 +213,7 @@ impl Member {
     /// Checks the flags and the data directory, and loads the point. Nothing is written.
     ///
     /// # Errors
-    /// In the operator's words.
+    /// If the flags are invalid, the data directory is in use, or the point cannot be restored.
     pub fn prepare(
         wanted: &Wanted,
         config: &Config,
@@ -222,10 +222,10 @@ impl Member {
         Self::prepare_with(wanted, &Access::default(), config, keeps_revisions)
     }
 
-    /// The same, with a choice of how credentials may be obtained.
+    /// Like `prepare`, with a choice of how credentials may be obtained.
     ///
     /// # Errors
-    /// In the operator's words.
+    /// As for `prepare`.
     pub fn prepare_with(
         wanted: &Wanted,
         access: &Access,
@@ -236,10 +236,10 @@ impl Member {
         Self::prepare_with_revisions(wanted, access, config, revisions)
     }
 
-    /// The same, with all choices for the revision.
+    /// Like `prepare_with`, with full control over the starting revision.
     ///
     /// # Errors
-    /// In the operator's words.
+    /// As for `prepare`.
     pub fn prepare_with_revisions(
         wanted: &Wanted,
         access: &Access,
@@ -313,7 +313,7 @@ impl Member {
     /// Creates the data directory.
     ///
     /// # Errors
-    /// Then it holds no member.
+    /// If the directory already holds a member, or cannot be locked or written.
     pub fn write(self, config: &Config) -> Result<(), String> {
         check_unused(config)?;
         let directory = DataDir::lock_for_restore(&config.data_dir, config.wal_dir.as_deref())?;

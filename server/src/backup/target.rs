@@ -27,14 +27,14 @@ const ENCRYPTED_BYTES_MIN: u64 = 200;
 
 type OnProgress = Box<dyn FnMut(&Piece, u64) + Send>;
 
-/// See the module.
+/// A backup directory or bucket, with optional encryption.
 pub struct Target {
     storage: Box<dyn Storage>,
     key_file: Option<PathBuf>,
     keys: Option<Keys>,
     /// The last piece that was encrypted to a public key alone, and the digest of what was sent.
     sent: Option<(Piece, [u8; 32])>,
-    /// Is told the piece that is being read, and how much of it was read.
+    /// Called with the piece that is being read, and the number of bytes read so far.
     pub on_progress: OnProgress,
 }
 

@@ -17,7 +17,7 @@ const NICENESS: i32 = 10;
 /// While a problem lasts, changes in its details are logged at most so often.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// See the module.
+/// The task channels of the backup threads.
 pub(crate) struct Worker(Vec<Sender<(JobId, Task)>>);
 
 impl Worker {

@@ -1,5 +1,4 @@
-//! First members that the flags do not list, but say where to find: at a discovery service, or in
-//! a domain's service records.
+//! Finds the initial members through a v2 discovery service or DNS SRV records.
 
 use quorra_core::identity::MemberId;
 
@@ -10,7 +9,7 @@ use crate::dns::{self, Resolver};
 use crate::flags::{Config, Discovery, InitialState, ServiceRecords};
 use crate::urls::{self, Url};
 
-/// Who comes together at a discovery service, under its URL as the cluster's token.
+/// Bootstraps through a discovery service. The discovery URL serves as the cluster token.
 pub(super) fn at_service(config: &Config, discovery: &Discovery) -> Result<Start, String> {
     if config.initial_state == InitialState::Existing {
         return Err("discovery URL should not be set when joining existing initial cluster".into());
@@ -73,8 +72,7 @@ pub(super) fn watched(discovery: &Discovery) -> Result<InitialCluster, String> {
     InitialCluster::parse(&list)
 }
 
-/// The members that a domain's service records tell of; those at an URL of `own` by this member's
-/// name.
+/// The members in a domain's SRV records. Records that match a URL in `own` get this member's name.
 pub(super) fn by_records(
     config: &Config,
     records: &ServiceRecords,
@@ -85,7 +83,7 @@ pub(super) fn by_records(
     InitialCluster::parse(&list)
 }
 
-/// The same, with this member among them.
+/// Like `by_records`, but fails unless the records include this member.
 pub(super) fn with_self(
     config: &Config,
     records: &ServiceRecords,

@@ -1,4 +1,4 @@
-//! `--initial-cluster`: the first members by name, and whether it agrees with this member's flags.
+//! Parses `--initial-cluster`, and checks it against this member's other flags.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -9,15 +9,15 @@ use quorra_core::store::membership::Member;
 
 use crate::urls::{self, Url};
 
-/// How long names are resolved anew before a mismatch is final (etcd).
+/// How long failed DNS lookups are retried, as in etcd.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The first members: their peer URLs by name.
+/// The peer URLs of the initial members, by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct InitialCluster(BTreeMap<String, Vec<Url>>);
 
 impl InitialCluster {
-    /// Reads `NAME=URL,NAME=URL,..`; a name with several URLs stands several times.
+    /// Parses `NAME=URL,NAME=URL,..`. A name is repeated for each of its URLs.
     ///
     /// The name may be empty: `member add` prints `=URL` for a member that has not started yet.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
@@ -69,7 +69,7 @@ impl InitialCluster {
         self.0.get(name).map(Vec::as_slice).ok_or_else(missing)
     }
 
-    /// No two members, and no member twice, may be reached at one URL.
+    /// Rejects duplicate peer URLs.
     pub(super) fn check_unique(&self) -> Result<(), String> {
         let mut all: Vec<&Url> = self.0.values().flatten().collect();
         let count = all.len();
@@ -94,7 +94,7 @@ impl InitialCluster {
         others.into_iter().flat_map(|(_, urls)| urls.clone()).collect()
     }
 
-    /// The members with the ids that all of them derive.
+    /// The members, with IDs derived deterministically from their peer URLs and the token.
     pub(super) fn members(&self, token: &str) -> Result<Vec<Member>, String> {
         let mut members = BTreeMap::new();
         for (name, urls) in &self.0 {
@@ -114,8 +114,7 @@ impl InitialCluster {
         Ok(members.into_values().collect())
     }
 
-    /// The flags of the member of that name say the same as the cluster's list: as text, or once
-    /// the host names are resolved.
+    /// Checks that the advertised URLs match those listed for `name`, literally or after DNS resolution.
     pub(super) fn check_advertised(&self, name: &str, advertised: &[Url]) -> Result<(), String> {
         let listed = self.urls_of(name)?;
         if advertised == listed {

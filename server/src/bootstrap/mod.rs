@@ -1,8 +1,8 @@
-//! The first start of a member without data: who the members of its cluster are.
+//! Determines the cluster membership at the first start of a member without data.
 //!
-//! Everything is checked before anything is written, in etcd's order and with etcd's words. A
-//! member that has data does not go by its initial flags: at most it says that they differ. What
-//! follows from the other members' answers is decided in [`procedures`].
+//! All checks run before anything is written, in etcd's order and with etcd's messages. A member that has
+//! data ignores its `--initial-*` flags, and at most warns that they differ. Decisions that depend on the
+//! other members' responses are made in [`procedures`].
 
 mod discovered;
 mod discovery;
@@ -29,18 +29,16 @@ pub(crate) use running::check_not_etcd;
 /// How long peers may take to say which cluster they belong to.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What becomes of a first start.
+/// The outcome of a first start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Start {
     /// A member with this first configuration.
     Member(Bootstrap),
-    /// The cluster that it came for is full: a v2 proxy in front of the members, which are at
-    /// these peer URLs.
+    /// The discovered cluster is full, so run as a v2 proxy for the members at these peer URLs.
     Proxy(Vec<Url>),
 }
 
-/// What this start becomes, or why the flags and the other members allow nothing. `tls` is how the
-/// other members are asked.
+/// Decides how to start, from the flags and the other members' responses. `tls` is for connecting to them.
 pub fn checked(config: &Config, tls: Option<&ClientTls>) -> Result<Start, String> {
     if let Some(start) = discover(config)? {
         return Ok(start);
@@ -168,15 +166,15 @@ pub(crate) fn running_cluster(config: &Config) -> Result<Option<RunningCluster>,
     run(RunningCluster::find(&it.sockets, &it.newcomer))
 }
 
-/// A way to the other members that writes no certificates. None if the flags list no members, which the
-/// restore reports.
+/// Prepares requests to the other members without generating certificates. `None` if the flags list no
+/// members, which the restore reports.
 fn before_restore(config: &Config) -> Option<Procedures> {
     let self_signed = config.security.peer_auto_tls;
     let tls = ClientTls::of_peers(&Settings { self_signed, ..config.security.peers.clone() }).ok();
     Procedures::before_restore(config, tls.as_ref()).ok()
 }
 
-/// The cluster that the flags would found, if they list its members. Nobody is asked.
+/// The ID of the cluster that the flags would bootstrap, if they list its members. Contacts no peer.
 pub(crate) fn intended(config: &Config) -> Option<ClusterId> {
     if !config.lists_members || config.initial_state != InitialState::New {
         return None;

@@ -21,7 +21,7 @@ use crate::{password_file, peer_secret};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A member's flags as the procedures take them, and its ways to the other members.
+/// The inputs of the bootstrap procedures: the member's settings, and connections to the other members.
 pub(crate) struct Procedures {
     cluster: InitialCluster,
     pub(crate) newcomer: Newcomer,

@@ -1,13 +1,14 @@
-//! `--discovery-endpoints`: the members of a new cluster find each other below a key of another one.
+//! `--discovery-endpoints`: the members of a new cluster find each other under a key prefix in another
+//! cluster.
 //!
 //! ```text
 //! /_etcd/registry/TOKEN/_config/size        how many members there will be, put by the operator
 //! /_etcd/registry/TOKEN/members/ID          NAME=URL,.. of each, put by itself
 //! ```
 //!
-//! The first to come are the cluster, by the revisions that have created their keys; a member that
-//! starts again keeps its place. Any cluster of v3's API will do, as long as it serves the JSON gateway.
-//! Trouble on the way there is waited out, for ever; what the keys *say* is final.
+//! The earliest registrations, by create revision, form the cluster, so a restarted member keeps its
+//! position. Any v3 cluster that serves the JSON gateway can be used. An unreachable service is retried
+//! forever, but invalid registry contents are a fatal error.
 
 use std::collections::BTreeSet;
 use std::thread;
@@ -29,10 +30,10 @@ use quorra_core::replica::Bootstrap;
 const REGISTRY: &str = "/_etcd/registry";
 /// The pauses grow from 2 s to 2^8 s (etcd).
 const LONGEST_PAUSE: u32 = 8;
-/// How often it is looked whether others have come.
+/// How often the registry is polled for new members.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Who comes together there, under the discovery token as the cluster's own.
+/// Bootstraps through v3 discovery. The discovery token serves as the cluster token.
 pub(super) fn joined(config: &Config, discovery: &V3Discovery) -> Result<Bootstrap, String> {
     if config.initial_state == InitialState::Existing {
         return Err(
@@ -51,11 +52,11 @@ pub(super) fn joined(config: &Config, discovery: &V3Discovery) -> Result<Bootstr
     described(&config.name, &cluster, &discovery.token)
 }
 
-/// Why a call brought nothing.
+/// Why a request failed.
 enum Fault {
     /// The cluster cannot answer now, or cannot be reached.
     Trouble(String),
-    /// What it says is final.
+    /// A failure that is not retried.
     Final(String),
 }
 
@@ -63,9 +64,9 @@ struct Joining<'a> {
     discovery: &'a V3Discovery,
     client: Client,
     is_logged_in: bool,
-    /// The own key's last part.
+    /// The last component of this member's key.
     id: String,
-    /// Pauses in a row.
+    /// Consecutive retries, for the backoff.
     retries: u32,
 }
 
@@ -79,7 +80,7 @@ impl<'a> Joining<'a> {
 
     fn join(mut self, value: &str) -> Result<String, String> {
         let size = self.patiently(Self::size)?;
-        // A full cluster is not registered with.
+        // Fail before registering if the cluster is already full.
         self.patiently(|joining| joining.members(size))?;
         self.patiently(|joining| {
             let key = STANDARD.encode(joining.key(&format!("members/{}", joining.id)));
@@ -96,7 +97,7 @@ impl<'a> Joining<'a> {
             if seen == size {
                 let names =
                     members.iter().filter_map(|it| it.split_once('=')).map(|(name, _)| name);
-                // Each of them would take itself for the only member, with the URLs of all.
+                // Members that share a name would be parsed as one member with all their URLs.
                 if names.collect::<BTreeSet<_>>().len() < size {
                     return Err("discovery: found duplicate name".into());
                 }
@@ -120,7 +121,7 @@ impl<'a> Joining<'a> {
         size.ok_or_else(|| Fault::Final("discovery: size key is bad".into()))
     }
 
-    /// What the members have put that belong to the cluster so far, in the order of their coming.
+    /// The values registered by the initial members so far, in registration order.
     fn members(&mut self, size: usize) -> Result<Vec<String>, Fault> {
         let prefix = self.key("members/");
         let end = self.key("members0");
@@ -184,7 +185,7 @@ impl<'a> Joining<'a> {
                 }
                 Ok(answer) if answer.status >= 500 => answer.text().trim().to_string(),
                 Ok(answer) => {
-                    // A token that has ended is asked for anew.
+                    // The token may have expired, so authenticate again on the next call.
                     self.is_logged_in = self.discovery.user.is_none();
                     let text = answer.text();
                     let text = text.trim();
@@ -225,7 +226,7 @@ impl<'a> Joining<'a> {
     }
 }
 
-/// A field that is text as base64.
+/// Decodes a base64 field as UTF-8.
 fn text(pair: &Value, name: &str) -> Option<String> {
     let bytes = STANDARD.decode(pair.get(name)?.as_str()?).ok()?;
     String::from_utf8(bytes).ok()

@@ -1,4 +1,4 @@
-//! Waits for a whole answer. What its bytes mean is for [`quorra_net::http1::client`] to say.
+//! Reads a complete HTTP response, which [`quorra_net::http1::client`] parses.
 
 use std::io;
 use std::time::Instant;
@@ -15,7 +15,7 @@ const BODY_BYTES_MAX: usize = 64 << 20;
 pub(super) struct Incoming<'a> {
     stream: &'a mut Stream,
     wire: Connection,
-    /// Whether anything came at all.
+    /// Whether any byte of the response has arrived.
     pub(super) began: bool,
 }
 
@@ -24,7 +24,7 @@ impl<'a> Incoming<'a> {
         Self { stream, wire: Connection::new(), began: false }
     }
 
-    /// Takes in a whole answer, and says whether the connection can take another request.
+    /// Reads a complete response. Also returns whether the connection can be reused.
     pub(super) fn answer(
         &mut self,
         head_only: bool,
@@ -57,7 +57,7 @@ impl<'a> Incoming<'a> {
             }
             let count = self.stream.read(&mut chunk, deadline)?;
             if count == 0 {
-                // A server that has gone may come back; one that speaks nonsense is the wrong one.
+                // A truncated response is an I/O error, which is worth retrying. A malformed one is not.
                 let cut_off = |Malformed(why)| io::Error::new(io::ErrorKind::UnexpectedEof, why);
                 return Ok(self.wire.ended().map_err(cut_off)?.unwrap_or(Event::End));
             }

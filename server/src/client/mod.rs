@@ -1,8 +1,8 @@
 //! A small blocking HTTP/1.1 client, over TCP, TLS and unix sockets: one request, one answer.
 //!
-//! For what asks before or beside a member: bootstrap, `quorractl`, and tests. [`get`] and
-//! [`exchange`] use a connection once; a [`Client`] keeps its connections between requests. What
-//! waits has [`Limits`], and an answer has a bound.
+//! It is used outside the event loop: by bootstrap, `quorractl` and tests. [`get`] and [`exchange`] use a
+//! connection once, and a [`Client`] reuses connections. [`Limits`] sets the deadlines, and the response size
+//! is limited.
 
 mod incoming;
 pub mod reason;
@@ -21,7 +21,7 @@ use stream::{Stream, is_quiet};
 use crate::tls::ClientTls;
 use crate::urls::{Scheme, Url};
 
-/// What a server has answered.
+/// A complete HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpResponse {
     /// The status code.
@@ -46,14 +46,14 @@ impl HttpResponse {
     }
 }
 
-/// Why there is no answer.
+/// Why a request failed.
 #[derive(Debug)]
 pub enum ClientError {
-    /// Nothing listens there, or nothing answers: the address, and the system's reason.
+    /// Connecting to this address failed.
     Dial(String, io::Error),
-    /// The system's reason; a timeout is `TimedOut`.
+    /// A read or write failed. A timeout has the kind `TimedOut`.
     Io(io::Error),
-    /// What came is not HTTP, or too much of it.
+    /// The response is not valid HTTP, or is too large.
     Malformed(&'static str),
 }
 
@@ -80,25 +80,25 @@ impl From<io::Error> for ClientError {
 pub struct Request<'a> {
     /// `GET` and the like.
     pub method: &'a str,
-    /// With the query.
+    /// The path, including the query.
     pub path: &'a str,
-    /// Of the body.
+    /// The body's content type.
     pub content_type: &'a str,
-    /// May be empty.
+    /// The body, which may be empty.
     pub body: &'a [u8],
 }
 
-/// When an exchange must have come how far; `None` is never.
+/// The deadlines of a request. `None` means no deadline.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Limits {
-    /// Connected, and the answer's head is here.
+    /// The deadline for connecting and receiving the response headers.
     pub head: Option<Instant>,
-    /// All of the answer is here.
+    /// The deadline for receiving the complete response.
     pub whole: Option<Instant>,
 }
 
 impl Limits {
-    /// All of it within that time from now.
+    /// Requires the complete response within `timeout` from now.
     #[must_use]
     pub fn within(timeout: Duration) -> Self {
         Self { head: None, whole: Some(Instant::now() + timeout) }
@@ -115,8 +115,7 @@ pub fn get(url: &Url, path: &str, timeout: Duration) -> Result<HttpResponse, Cli
     exchange(url, &Request { method: "GET", path, content_type: "", body: b"" }, timeout)
 }
 
-/// Sends a request and waits for the whole answer, on a connection of its own. A server behind TLS
-/// must be known to the system's authorities.
+/// Sends a request on a new connection and reads the response. TLS uses the system's CAs.
 pub fn exchange(
     url: &Url,
     request: &Request<'_>,
@@ -125,8 +124,8 @@ pub fn exchange(
     exchange_by(None, url, request, timeout)
 }
 
-/// Sends a request and waits for the whole answer, on a connection of its own; `tls` says whom to
-/// trust, and what to show, if the URL asks for TLS. None is the system's authorities, and nothing.
+/// Like `exchange`, with the CAs and client certificate of `tls`. `None` means the system's CAs and no client
+/// certificate.
 pub fn exchange_by(
     tls: Option<&ClientTls>,
     url: &Url,
@@ -136,7 +135,7 @@ pub fn exchange_by(
     exchange_from(None, tls, url, request, timeout)
 }
 
-/// The same from an address of this machine; none leaves it to the system.
+/// Like `exchange_by`, from the local address `source`. With `None`, the OS chooses.
 pub(crate) fn exchange_from(
     source: Option<IpAddr>,
     tls: Option<&ClientTls>,
@@ -151,9 +150,8 @@ pub(crate) fn exchange_from(
     Ok(answer)
 }
 
-/// Sends a request and waits for the whole answer, through an HTTP proxy if there is one: it is
-/// asked for the whole URL (RFC 9112, 3.2.2), or for a tunnel to a server behind TLS (RFC 9110,
-/// 9.3.6).
+/// Like `exchange`, through an optional HTTP proxy. Plain requests use the absolute form (RFC 9112, 3.2.2),
+/// and TLS uses a `CONNECT` tunnel (RFC 9110, 9.3.6).
 pub fn exchange_through(
     proxy: Option<&Url>,
     url: &Url,
@@ -182,7 +180,7 @@ pub fn exchange_through(
     Ok(answer)
 }
 
-/// A request as it is sent; `fields` are whole lines beside those that every request has.
+/// Serializes a request. `fields` holds additional header lines, each ending in CRLF.
 fn encode(url: &Url, request: &Request<'_>, fields: &str) -> Vec<u8> {
     let content_type = match request.content_type {
         "" => String::new(),
@@ -211,8 +209,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// One that has no connection yet. Connecting is bounded by the timeout and by each request's
-    /// limits.
+    /// Creates a client. Connecting is limited both by `connect_timeout` and by each request's deadlines.
     #[must_use]
     pub fn new(connect_timeout: Duration) -> Self {
         Self { connect_timeout, authorization: None, tls: None, idle: BTreeMap::new() }
@@ -230,7 +227,8 @@ impl Client {
         self.authorization = Some(authorization);
     }
 
-    /// Trusts and shows this from now on; without, the system's authorities and nothing.
+    /// Sets the CAs and client certificate for new connections. The default is the system's CAs and no
+    /// certificate.
     pub fn secure(&mut self, tls: ClientTls) {
         self.tls = Some(tls);
     }
@@ -244,7 +242,7 @@ impl Client {
     ) -> Result<HttpResponse, ClientError> {
         if let Some(stream) = self.idle.remove(url).filter(Stream::is_idle) {
             match self.ask(stream, url, request, limits) {
-                // The server closed it while the request was under way; it saw none of it.
+                // The server probably closed the idle connection just then. A GET is safe to retry.
                 Err((_, false)) if request.method == "GET" => {}
                 outcome => return outcome.map_err(|(error, _)| error),
             }
@@ -255,9 +253,10 @@ impl Client {
         self.ask(stream, url, request, limits).map_err(|(error, _)| error)
     }
 
-    /// Sends somebody else's request on a connection of its own, and copies the answer to him as it
-    /// comes, until either side closes. An `Authorization` among `fields` replaces the client's.
-    /// An error means that the request could not be sent, and that nothing was copied.
+    /// Forwards a request on a new connection, and streams the response to `asker` until either side closes.
+    ///
+    /// An `Authorization` in `fields` replaces the client's. An error means that the request could not be
+    /// sent, and that nothing was copied.
     pub fn relay(
         &self,
         url: &Url,
@@ -278,7 +277,7 @@ impl Client {
         loop {
             let goes_on = match stream.read(&mut piece, soon()) {
                 Ok(count) => count > 0 && asker.write_all(&piece[..count]).is_ok(),
-                // A watch may be silent for as long as somebody waits for it.
+                // A watch may be idle indefinitely, so keep waiting while the requester is connected.
                 Err(error) => error.kind() == io::ErrorKind::TimedOut && is_quiet(asker),
             };
             if !goes_on {
@@ -287,8 +286,8 @@ impl Client {
         }
     }
 
-    /// Uses a connection, and keeps it if it can be used again. With an error: whether any of the
-    /// answer came.
+    /// Sends a request on `stream`, and keeps the connection if it is reusable. An error also says whether
+    /// any of the response arrived.
     fn ask(
         &mut self,
         mut stream: Stream,

@@ -8,7 +8,7 @@ use super::ClientError;
 #[must_use]
 pub fn is_distrust(error: &ClientError) -> bool {
     match error {
-        // So the TLS of a stream reports whatever is wrong with it.
+        // TLS streams report every TLS failure as `InvalidData`.
         ClientError::Dial(_, error) | ClientError::Io(error) => {
             error.kind() == io::ErrorKind::InvalidData
         }
@@ -16,7 +16,7 @@ pub fn is_distrust(error: &ClientError) -> bool {
     }
 }
 
-/// The client's error in the words of Go's.
+/// Formats an error as Go's HTTP client does.
 #[must_use]
 pub fn describe(error: &ClientError) -> String {
     match error {

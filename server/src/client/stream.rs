@@ -1,5 +1,4 @@
-//! What carries a request to a server: a connection of the operating system's, and TLS over it
-//! where the URL says so.
+//! A blocking TCP or Unix socket connection, with TLS if the URL requires it.
 
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream};
@@ -12,7 +11,7 @@ use super::ClientError;
 use crate::tls::{self, ClientSession, ClientTls, ClientTlsOptions};
 use crate::urls::{Scheme, Url};
 
-/// The system takes no time for none.
+/// The minimum socket timeout, because the OS treats zero as no timeout.
 const LEAST_TIME: Duration = Duration::from_millis(1);
 
 /// An open connection.
@@ -29,7 +28,7 @@ pub(crate) struct Socket {
     pub(crate) deadline: Option<Instant>,
 }
 
-/// A connection of the operating system's.
+/// The underlying socket.
 #[derive(Debug)]
 pub(crate) enum Carrier {
     /// TCP.
@@ -71,8 +70,8 @@ impl Write for Socket {
 }
 
 impl Stream {
-    /// Connects to where the URL points, trying all of its addresses. `None` waits for as long as
-    /// the system does; no TLS of the caller's is one that trusts the system's authorities.
+    /// Connects to the URL, trying each of its addresses. Without a deadline, the OS's timeout applies.
+    /// Without `tls`, the system's CAs are trusted.
     pub(super) fn connect(
         url: &Url,
         tls: Option<&ClientTls>,
@@ -81,7 +80,7 @@ impl Stream {
         Self::connect_from(None, url, tls, deadline)
     }
 
-    /// The same from an address of this machine; none leaves it to the system.
+    /// Like `connect`, from the local address `source`. With `None`, the OS chooses.
     pub(super) fn connect_from(
         source: Option<IpAddr>,
         url: &Url,
@@ -119,12 +118,12 @@ impl Stream {
 
     /// Whether a server has left an idle connection alone: it was neither closed nor written to.
     pub(super) fn is_idle(&self) -> bool {
-        // The standard library cannot look into a unix socket: none is used twice.
+        // The standard library cannot peek at a Unix socket, so those are never reused.
         let Carrier::Tcp(stream) = &self.socket.carrier else { return false };
         is_quiet(stream)
     }
 
-    /// Reads what has come, and waits for some of it no longer than to the deadline.
+    /// Reads the available bytes, waiting until the deadline at most.
     pub(super) fn read(
         &mut self,
         bytes: &mut [u8],
@@ -216,7 +215,7 @@ pub(crate) fn shake_hands(
     let host = match url.scheme {
         Scheme::Http | Scheme::Unix => return Ok(None),
         Scheme::Https => url.host(),
-        // A path is no name; what listens there is on this machine.
+        // A socket path is not a host name, and the server is local.
         Scheme::Unixs => "localhost",
     };
     let mut session = match tls {
@@ -227,7 +226,7 @@ pub(crate) fn shake_hands(
     };
     while session.is_handshaking() {
         if let Err(error) = session.complete_io(socket) {
-            // The alert says why, behind other records; whether it arrives is the server's loss.
+            // Flush the pending records, best effort, so that the server receives the TLS alert.
             while session.wants_write() && session.write_tls(socket).is_ok_and(|count| count > 0) {}
             return Err(tls::readable(error));
         }
@@ -235,7 +234,7 @@ pub(crate) fn shake_hands(
     Ok(Some(Box::new(session)))
 }
 
-/// The time until then; `None` is for ever.
+/// The time left until the deadline. `None` means no limit.
 fn remaining(deadline: Option<Instant>) -> io::Result<Option<Duration>> {
     let Some(deadline) = deadline else { return Ok(None) };
     match deadline.checked_duration_since(Instant::now()) {
@@ -244,7 +243,7 @@ fn remaining(deadline: Option<Instant>) -> io::Result<Option<Duration>> {
     }
 }
 
-/// The system says of a blocking socket that ran out of time that it would block.
+/// Maps `WouldBlock`, which is how the OS reports a timeout on a blocking socket, to `TimedOut`.
 fn timed_out(error: io::Error) -> io::Error {
     match error.kind() {
         io::ErrorKind::WouldBlock => io::Error::new(io::ErrorKind::TimedOut, "timed out"),

@@ -13,13 +13,13 @@ pub enum DataDirError {
     Locked(PathBuf),
     /// It holds data of a member and of a proxy.
     Both(PathBuf),
-    /// The file that counts starts holds something else.
+    /// The incarnation file, which counts starts, is malformed.
     Incarnation(PathBuf),
     /// A checkpoint that was just written breaks this rule.
     Unreadable(PathBuf, &'static str),
     /// Its files do not belong together. The text names the cause and the way out.
     Conflict(String),
-    /// The operating system refused.
+    /// An I/O error at this path.
     Io(PathBuf, io::Error),
 }
 

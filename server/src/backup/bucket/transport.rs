@@ -24,7 +24,8 @@ use super::response::{self, Failure};
 const PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(1)];
 /// A request that has taken this long is not retried here. The caller has its own backoff.
 const RETRY_TIME: Duration = Duration::from_secs(2);
-/// The same two for a request in the middle of a transfer, which the caller could only start again.
+/// The retry pauses in the middle of a transfer. They are longer, because the caller could only restart the
+/// whole transfer.
 const PART_PAUSES: [Duration; 5] = [
     Duration::from_millis(200),
     Duration::from_secs(1),

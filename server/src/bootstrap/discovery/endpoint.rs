@@ -47,7 +47,7 @@ pub(super) fn proxy(text: &str) -> Result<Url, String> {
         .map_err(|reason| format!("invalid proxy address {text:?}: {reason}"))
 }
 
-/// The server of an `http` or `https` URL, and what stands behind it.
+/// Splits an `http` or `https` URL into the server and the remainder.
 fn split(text: &str) -> Result<(Url, &str), String> {
     let refused = || format!("{text:?} is not an http or https URL");
     let (name, rest) = text.split_once("://").ok_or_else(refused)?;

@@ -1,12 +1,11 @@
 //! `--discovery`: the members of a new cluster find each other at a discovery service.
 //!
-//! Whoever makes the token says how large the cluster is. Each member adds itself to the token's
-//! directory and waits until as many have come; the first to come are the cluster, in the order
-//! in which the service saw them. etcd's members and ours speak the same at this point, but the
-//! clusters that follow do not mix.
+//! The token's creator sets the cluster size. Each member registers in the token's directory and waits until
+//! that many have registered. The earliest registrations form the cluster. The protocol is etcd's, but etcd
+//! and Quorra members cannot be in one cluster.
 //!
-//! Trouble on the way to the service is waited out, for ever: a whole rack that starts before its
-//! service does must come up. What the service *says* is final.
+//! An unreachable service is retried forever, because the members may start before it does. A rejection by
+//! the service is final.
 
 mod endpoint;
 mod registry;
@@ -33,19 +32,19 @@ const INDEX_CLEARED: u64 = 401;
 /// Why a member cannot join by discovery. The texts are etcd's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum DiscoveryError {
-    /// The flags name no service.
+    /// A discovery flag is invalid.
     Flag(String),
-    /// The size is no number above zero.
+    /// The cluster size is not a positive integer.
     BadSize,
     /// This member is registered already, by an earlier start.
     DuplicateId,
-    /// As many members as the cluster has were there before: their list, if it makes sense.
+    /// Enough other members have already registered. Holds their list, if it is valid.
     Full(String),
     /// Two members have one name.
     DuplicateName,
-    /// A registration is no list of a member's URLs.
+    /// A registration is not a valid `NAME=URL` list.
     InvalidUrl,
-    /// What answers there is no discovery service.
+    /// The endpoint is not a discovery service.
     BadEndpoint,
     /// An error of the service.
     Refused(String),
@@ -65,7 +64,8 @@ impl fmt::Display for DiscoveryError {
     }
 }
 
-/// Registers a member under its id, with `NAME=URL,..`, and waits for the others; the list of all.
+/// Registers `value` (`NAME=URL,..`) under the member's ID, waits for the others, and returns the member
+/// list.
 pub(super) fn join(
     discovery: &Discovery,
     id: MemberId,
@@ -74,7 +74,7 @@ pub(super) fn join(
     Joining::new(discovery, id)?.join(value)
 }
 
-/// Waits for the members of a cluster that this process will be no member of; the list of them.
+/// Waits without registering until the cluster is complete, and returns its member list.
 pub(super) fn observe(discovery: &Discovery) -> Result<String, DiscoveryError> {
     // No member has this id.
     let mut observing = Joining::new(discovery, MemberId(0))?;
@@ -85,20 +85,20 @@ pub(super) fn observe(discovery: &Discovery) -> Result<String, DiscoveryError> {
     }
 }
 
-/// A member on its way into a cluster.
+/// The state of one member's discovery.
 struct Joining {
     registry: Registry,
     /// The discovery URL, for the operator.
     place: String,
     id: String,
-    /// Pauses in a row.
+    /// Consecutive retries, for the backoff.
     retries: u32,
     pause: fn(Duration),
 }
 
 /// The registry at one moment.
 struct Look {
-    /// The first members of the cluster, in the order of their coming.
+    /// The initial members, in registration order.
     members: Vec<Entry>,
     size: usize,
     index: u64,
@@ -115,7 +115,7 @@ impl Joining {
     }
 
     fn join(mut self, value: &str) -> Result<String, DiscoveryError> {
-        // A full cluster is not registered with.
+        // Fail before registering if the cluster is already full.
         self.look("cluster status check")?;
         self.register(value)?;
         let look = self.look("cluster status check")?;
@@ -123,7 +123,7 @@ impl Joining {
         cluster_of(&look.members, look.size)
     }
 
-    /// Looks who is there, until the service answers.
+    /// Reads the cluster size and the registrations, retrying until the service responds.
     fn look(&mut self, step: &str) -> Result<Look, DiscoveryError> {
         loop {
             let looked = self.registry.size().and_then(|size| {
@@ -136,7 +136,8 @@ impl Joining {
         }
     }
 
-    /// Puts the members into order. Unless this one can be among the first, the cluster is full.
+    /// Sorts the members by registration. The cluster is full unless this member can be among the first
+    /// `size`.
     fn understand(
         &self,
         size: &str,
@@ -181,7 +182,7 @@ impl Joining {
         }
     }
 
-    /// Waits until as many members as the cluster has have come.
+    /// Waits until the expected number of members have registered.
     fn wait(&mut self, mut look: Look) -> Result<Look, DiscoveryError> {
         for member in &look.members {
             self.report(member);
@@ -201,7 +202,7 @@ impl Joining {
                     self.report(&entry);
                     look.members.push(entry);
                 }
-                // Someone left, or nobody came for long: see who is there now.
+                // The watch timed out, or the change is not a new member: read the registry again.
                 _ => look = self.look(step)?,
             }
         }
@@ -214,8 +215,8 @@ impl Joining {
         log::info!("found {who} {} in the cluster", member.id);
     }
 
-    /// None if the service could not be asked: it can be asked again after a pause that has
-    /// passed. What it answered is final.
+    /// After a transient failure, sleeps and returns `None` so that the caller retries. A rejection by the
+    /// service is an error.
     fn patiently<T>(
         &mut self,
         step: &str,
@@ -253,7 +254,7 @@ fn already_registered() -> Fault {
     Fault::Refused { code: NODE_EXISTS, text: String::new() }
 }
 
-/// Whether a change is that one more member has come.
+/// Whether a watch event is the registration of a new member.
 fn is_new(entry: &Entry, members: &[Entry]) -> bool {
     let known = members.iter().any(|member| member.id == entry.id);
     entry.value.is_some() && !entry.id.starts_with('_') && !known

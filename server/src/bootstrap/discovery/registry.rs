@@ -1,7 +1,7 @@
-//! The registry of one token: what a member asks of a discovery service, and what it understands.
+//! The client for one token's directory at a discovery service.
 //!
-//! The service is any server of the v2 keys API. Its answers come from a stranger: they have a
-//! bound, they are read as a whole or not at all, and redirects end somewhere.
+//! The service is any server of the v2 keys API, and is not trusted. Response sizes and redirects are
+//! limited, and a partly malformed response is rejected entirely.
 
 use std::io;
 use std::time::Duration;
@@ -14,28 +14,28 @@ use crate::urls::Url;
 
 /// How long a request may take (etcd).
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a wait may take; etcd's end only with the connection.
+/// The timeout of a watch. etcd has none.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(60);
-/// How often one request is sent elsewhere (etcd).
+/// The maximum number of redirects per request, as in etcd.
 const REDIRECTS_MAX: usize = 10;
-/// The largest answer that makes sense: more than a thousand registrations.
+/// The response size limit, enough for over a thousand registrations.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
 
-/// Why a request brought nothing.
+/// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     /// The service was not reached, or could not answer just now.
     Unreachable(String),
-    /// Its answer did not come in time.
+    /// The request timed out.
     Slow,
     /// It answered with an error of the v2 API.
     Refused {
-        /// The number in etcd's table.
+        /// etcd's v2 error code.
         code: u64,
         /// As etcd's client prints it.
         text: String,
     },
-    /// What it answered is not of the v2 API.
+    /// The response is not a valid v2 API response.
     Garbage(String),
 }
 
@@ -44,7 +44,7 @@ pub(super) enum Fault {
 pub(super) struct Entry {
     /// The last component of its key: a member's id.
     pub(super) id: String,
-    /// What is registered; none of a directory, or of what was removed.
+    /// The registered value. `None` for a directory or a deleted key.
     pub(super) value: Option<String>,
     /// The index that created it: the order in which the members came.
     pub(super) created: u64,
@@ -57,10 +57,10 @@ pub(super) struct Entry {
 pub(super) struct Registry {
     endpoint: Endpoint,
     proxy: Option<Url>,
-    /// How long anything but a wait may take.
+    /// The timeout of all requests except the watch for new members.
     pub(super) request_timeout: Duration,
-    /// How long one wait for another member may last before the registry is looked at again: a
-    /// service that has forgotten us is found out.
+    /// The timeout of the watch for new members. The registry is then read again, in case the service has
+    /// silently dropped the watch.
     pub(super) watch_timeout: Duration,
 }
 
@@ -77,7 +77,7 @@ impl Registry {
         entry.value.ok_or_else(|| Fault::Garbage("the size key has no value".into()))
     }
 
-    /// Who is registered, in no order, and the index as of which.
+    /// Returns the registrations, unordered, and the index at which they were read.
     pub(super) fn members(&self) -> Result<(Vec<Entry>, u64), Fault> {
         let query = "?quorum=false&recursive=false&sorted=false";
         let answer = self.get(query, self.request_timeout)?;
@@ -98,7 +98,7 @@ impl Registry {
         Ok((members, index))
     }
 
-    /// Registers a member; the index that created its entry.
+    /// Registers a member, and returns the created index of its entry.
     pub(super) fn register(&self, id: &str, value: &str) -> Result<u64, Fault> {
         let path = format!("/{id}?prevExist=false");
         let body = format!("value={}", form_escaped(value));
@@ -111,14 +111,13 @@ impl Registry {
         answered(&self.get(&format!("/{id}"), self.request_timeout)?)
     }
 
-    /// Waits until that member's entry of that index can be seen here.
+    /// Waits until the registration made at `index` is visible at the service.
     pub(super) fn await_member(&self, id: &str, index: u64) -> Result<(), Fault> {
         let path = format!("/{id}?recursive=false&wait=true&waitIndex={index}");
         self.get(&path, self.request_timeout).and_then(|answer| answered(&answer)).map(drop)
     }
 
-    /// Waits for the first change of any entry at or behind that index; none if there was none
-    /// for long.
+    /// Waits for the first change at or after `index`. Returns `None` on timeout.
     pub(super) fn await_change(&self, index: u64) -> Result<Option<Entry>, Fault> {
         let path = format!("?recursive=true&wait=true&waitIndex={index}");
         match self.get(&path, self.watch_timeout) {
@@ -131,7 +130,7 @@ impl Registry {
         self.send("GET", path, b"", timeout)
     }
 
-    /// Sends a request, elsewhere if that is the answer.
+    /// Sends a request, following redirects.
     fn send(
         &self,
         method: &str,
@@ -213,7 +212,7 @@ fn entry(node: &Value) -> Option<Entry> {
     })
 }
 
-/// A value as forms carry it: all but what never needs an escape is escaped.
+/// Encodes a value as `application/x-www-form-urlencoded`.
 fn form_escaped(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len() * 3 / 2);
     for byte in text.bytes() {
