@@ -1,4 +1,4 @@
-//! Turns a directory into today's layout: for a takeover, a restore, and the migration from 0.1.0.
+//! Converts a directory to the current layout, for a takeover, a restore, or the migration from 0.1.0.
 //!
 //! 1. **Stage.** The new files are written to `member/quorra.tmp/`. Nothing else has changed, and
 //!    another attempt starts again from nothing.

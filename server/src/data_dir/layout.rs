@@ -61,7 +61,7 @@ impl Layout {
         )
     }
 
-    /// The same, with what takes the place of a corrupt file.
+    /// Like `read`, but returns `substitute`, if given, when the file is corrupt.
     fn read_or(directory: &Path, substitute: Option<Self>) -> Result<Option<Self>, DataDirError> {
         let path = directory.join(LAYOUT);
         let bytes = match fs::read(&path) {

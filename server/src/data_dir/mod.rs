@@ -20,10 +20,10 @@
 //!   proxy/           the state of a v2 proxy, which has no member/
 //! ```
 //!
-//! The invariant: one process at a time uses a directory, and what it reads at its start is
-//! durable: a process may have died with data in the page cache only, so every file is synced
-//! before it is listed. After a sync that failed, Linux takes for clean what never reached the disk:
-//! a directory is therefore changed before it is synced, and recovery writes the end of the log again.
+//! Only one process uses a directory at a time, and everything that it reads at startup is durable. The
+//! previous process may have died with data only in the page cache, so every file is synced before recovery
+//! sees it. After a failed fsync, Linux marks unwritten pages as clean. Each directory is therefore modified
+//! before it is synced, and recovery rewrites the end of the WAL.
 
 mod contents;
 mod durable;
@@ -59,7 +59,7 @@ pub use self::set_aside::SetAside;
 use crate::disk::failure_of;
 use crate::threads;
 
-/// So many abandoned files are freed in the background of a start. Each takes a file descriptor.
+/// The maximum number of abandoned files freed in the background at startup. Each holds a file descriptor.
 const DEFERRED_FILES_MAX: usize = 256;
 
 /// What a data directory was used for.
@@ -78,7 +78,7 @@ impl Purpose {
     /// anything to lose counts as none.
     ///
     /// # Errors
-    /// When it holds both.
+    /// If the directory holds both a member and a proxy, or cannot be read.
     pub fn of(root: &Path) -> Result<Self, DataDirError> {
         let member = root.join("member").exists() || contents::is_flat(root, false)?;
         match (member, root.join("proxy").exists()) {
@@ -202,7 +202,7 @@ impl DataDir {
         lock_wal(&self.lock, &self.target)
     }
 
-    /// Where it is.
+    /// The path of the data directory.
     #[must_use]
     pub fn root(&self) -> &Path {
         &self.root
@@ -214,7 +214,7 @@ impl DataDir {
         &self.paths
     }
 
-    /// Where they are in today's layout.
+    /// Where the member's files belong in the current layout.
     pub(crate) fn target(&self) -> &Paths {
         &self.target
     }
@@ -290,7 +290,7 @@ impl DataDir {
     /// are left alone.
     ///
     /// # Errors
-    /// The operating system's.
+    /// If a file or directory cannot be listed or synced.
     pub fn found(&self) -> Result<Vec<Found>, DataDirError> {
         let found = self.paths.list()?;
         for path in found.iter().map(|found| self.paths.of(found.file)) {
@@ -317,7 +317,8 @@ impl DataDir {
         Ok(())
     }
 
-    /// Performs operations in order, and waits until they are durable: for as long as no member runs.
+    /// Performs disk operations in order, and waits until they are durable. Only for use while no member
+    /// runs.
     pub(crate) fn write(
         &self,
         operations: impl Iterator<Item = DiskOp>,
@@ -340,7 +341,7 @@ impl DataDir {
     /// Reads a part of a published file: less than asked for only at its end.
     ///
     /// # Errors
-    /// The operating system's.
+    /// If the file cannot be read.
     pub fn read(&self, wanted: DiskRead) -> Result<Bytes, DataDirError> {
         at(&self.paths.of(wanted.file), crate::disk::read_at(&self.paths, wanted))
     }

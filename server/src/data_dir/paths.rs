@@ -1,4 +1,4 @@
-//! Which files a member's directories hold, and whose a file name is.
+//! Lists a member's files, and distinguishes Quorra's file names from etcd's.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -32,7 +32,7 @@ impl Paths {
         }
     }
 
-    /// Whether the WAL is somewhere else.
+    /// Whether the WAL is outside its default directory.
     pub(crate) fn has_wal_dir(&self) -> bool {
         !is_same(&self.wal, &self.default_wal())
     }

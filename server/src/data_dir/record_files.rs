@@ -17,7 +17,7 @@ use super::{DataDir, durable};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Those in this directory.
+/// The record files in one `member/` directory.
 pub(crate) struct MemberFiles(PathBuf);
 
 impl RecordFiles for MemberFiles {
@@ -61,16 +61,16 @@ impl DataDir {
         MemberFiles(self.paths.member.clone())
     }
 
-    /// Whether a start was counted here.
+    /// Whether the member has started before, that is, has stored an incarnation.
     #[must_use]
     pub fn has_run(&self) -> bool {
         self.paths.member.join(RecordFile::Incarnation.name()).exists()
     }
 
-    /// The number for this start: above every one that was counted here.
+    /// The incarnation for this start, higher than all earlier ones in this directory.
     ///
     /// # Errors
-    /// The operating system's, or a damaged file.
+    /// If a read fails, or the incarnation file is malformed.
     pub fn next_incarnation(&self, now: WallTime) -> Result<Incarnation, DataDirError> {
         let stored = self.record_files().read(RecordFile::Incarnation)?;
         records::next_incarnation(stored.as_deref(), &self.paths.list()?, now, |it| {
@@ -81,10 +81,10 @@ impl DataDir {
         })
     }
 
-    /// Counts a start. That is durable when this returns, and so are the places for data.
+    /// Durably stores the incarnation of this start, after creating the member's directories.
     ///
     /// # Errors
-    /// The operating system's.
+    /// If a directory or the file cannot be written.
     pub fn count(&self, start: Incarnation) -> Result<(), DataDirError> {
         self.establish()?;
         records::store_incarnation(&mut self.record_files(), start)

@@ -1,14 +1,13 @@
-//! Members and client URLs by service records: `--discovery-srv`.
+//! `--discovery-srv`: finds members and client URLs in DNS SRV records.
 //!
-//! A domain tells of members behind TLS by `_etcd-server-ssl._tcp`, and of others by
-//! `_etcd-server._tcp`; both are asked for, and what they tell is put together. Clients look for
-//! `_etcd-client-ssl._tcp` and `_etcd-client._tcp`. With `--discovery-srv-name NAME` each of the
-//! first labels ends in `-NAME`.
+//! Members are listed under `_etcd-server-ssl._tcp` (TLS) and `_etcd-server._tcp` (plaintext). Both are
+//! queried, and the results are merged. Clients query `_etcd-client-ssl._tcp` and `_etcd-client._tcp`.
+//! `--discovery-srv-name NAME` appends `-NAME` to the first label.
 //!
-//! Records do not name members. A member knows itself by its addresses and gives the others
-//! numbers; that is enough, because ids are made of URLs alone. Unlike etcd 3.4, which never gets
-//! to the second lookup unless the first one fails and then returns that failure, the numbers go
-//! on through both lookups, and a target that is in both counts once.
+//! SRV records carry no member names. A member recognizes itself by its addresses and numbers the others,
+//! which suffices because member IDs do not depend on names. Numbering continues across both lookups, and a
+//! target in both counts once. etcd 3.4 differs: it runs the second lookup only if the first fails, and then
+//! returns that failure.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,7 +16,7 @@ use super::{DnsError, Resolver};
 use crate::flags::ServiceRecords;
 use crate::urls::{Scheme, Url};
 
-/// The two lookups: the label's ending, and what is spoken there.
+/// The label suffix and URL scheme of each lookup.
 const LOOKUPS: [(&str, Scheme); 2] = [("-ssl", Scheme::Https), ("", Scheme::Http)];
 
 fn record(service: &str, ending: &str, records: &ServiceRecords) -> String {
@@ -30,7 +29,7 @@ fn url(scheme: Scheme, host: &str, port: u16) -> Url {
     Url { scheme, address: format!("{host}:{port}") }
 }
 
-/// The client URLs that a domain tells of, those behind TLS first.
+/// The client URLs in a domain's SRV records, with TLS URLs first.
 ///
 /// # Errors
 /// Both lookups failed, and why.
@@ -51,11 +50,11 @@ pub fn client_endpoints(resolver: &Resolver, records: &ServiceRecords) -> Result
     }
 }
 
-/// The members that a domain tells of, as `--initial-cluster` would have them; the one at an
-/// address of `own` under `name`, the others under numbers.
+/// The members in a domain's SRV records, in `--initial-cluster` format. The one at an address of `own` is
+/// called `name`, and the others are numbered.
 ///
 /// # Errors
-/// Why there is nobody at all.
+/// If no member is found, or this member's own URLs cannot be resolved.
 pub fn server_cluster(
     resolver: &Resolver,
     records: &ServiceRecords,
@@ -92,7 +91,7 @@ struct Naming<'a> {
     /// This member's URLs by all of their addresses.
     own: BTreeMap<SocketAddr, &'a Url>,
     numbers: usize,
-    /// What stands behind the scheme, and the entry of the list.
+    /// Each target's address, with its `NAME=URL` entry.
     found: Vec<(String, String)>,
 }
 

@@ -18,12 +18,12 @@ pub(super) type DomainName = Name<Vec<u8>>;
 
 const BAD_RECORD: Reason = Reason::Malformed("a record is malformed");
 
-/// A place where a service is offered.
+/// An SRV record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Service {
     /// Lower ones are to be tried first.
     pub priority: u16,
-    /// The machine, without the dot at the end; empty where the service is not offered.
+    /// The target host, without the trailing dot. Empty if the service is not offered.
     pub host: String,
     /// The port there.
     pub port: u16,

@@ -23,10 +23,10 @@ pub use settings::Settings;
 use lookup::DomainName;
 use settings::Search;
 
-/// How many aliases lead from the question to the answer at most.
+/// The limit on queries while following a CNAME chain.
 const ALIASES_MAX: usize = 8;
 
-/// Why a name has no service records, as far as can be known. Printed as Go prints it.
+/// A failed DNS lookup, displayed as in Go.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DnsError {
     /// What was asked for.
@@ -40,17 +40,17 @@ pub struct DnsError {
 /// See [`DnsError`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// The text cannot be a name.
+    /// The text is not a valid domain name.
     BadName,
     /// There are no such records.
     NoSuchHost,
     /// The service is said not to be offered (RFC 2782: the target `.`).
     NotOffered,
-    /// Aliases lead in a circle, or too far.
+    /// The CNAME chain loops, or is too long.
     Aliases,
-    /// The server could not tell (its response code).
+    /// The server returned this error code.
     Refused(String),
-    /// The answer makes no sense.
+    /// The response is malformed.
     Malformed(&'static str),
     /// No answer in time, or none at all.
     Unreachable(String),
@@ -81,7 +81,7 @@ impl std::error::Error for DnsError {}
 /// The last server that was queried, and why the lookup failed.
 type Failure = (Option<SocketAddr>, Reason);
 
-/// Asks name servers.
+/// A DNS stub resolver.
 #[derive(Clone, Debug)]
 pub struct Resolver {
     settings: Settings,
@@ -157,8 +157,8 @@ impl Resolver {
         Err((None, Reason::Aliases))
     }
 
-    /// Asks one server after the other, all of them as often as the settings say. That there is no
-    /// such name is an answer; trouble with one server is a reason to ask the next.
+    /// Queries the servers in order, for the configured number of attempts. NXDOMAIN is final, and any other
+    /// failure moves on to the next server.
     fn query(&self, name: &DomainName, kind: Rtype) -> Result<(SocketAddr, Answer), Failure> {
         let mut last = (None, Reason::Unreachable("no name server is configured".into()));
         for _ in 0..self.settings.attempts {

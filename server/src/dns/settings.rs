@@ -1,4 +1,4 @@
-//! Which servers are asked, and how patiently: `/etc/resolv.conf` (resolv.conf(5)).
+//! Name servers, timeouts and search domains from `/etc/resolv.conf` (resolv.conf(5)).
 
 use std::fs;
 use std::net::SocketAddr;
@@ -13,19 +13,19 @@ const SERVERS_MAX: usize = 3;
 const TIMEOUT_MAX: Duration = Duration::from_secs(30);
 const ATTEMPTS_MAX: usize = 5;
 
-/// How names are asked for.
+/// The resolver's settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// In the order in which they are asked; at most three.
+    /// The name servers in query order, at most three.
     pub servers: Vec<SocketAddr>,
-    /// How long each may take for an answer.
+    /// The timeout of each query.
     pub timeout: Duration,
-    /// How often all of them are asked.
+    /// How many times the list of servers is tried.
     pub attempts: u32,
 }
 
 impl Settings {
-    /// Those of this machine; without a file, a server on the machine itself.
+    /// Reads `/etc/resolv.conf`. Without that file, the name server is localhost.
     #[must_use]
     pub fn system() -> Self {
         system().0

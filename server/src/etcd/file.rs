@@ -1,4 +1,4 @@
-//! bbolt's file on disk, with or without a checksum behind it.
+//! A bbolt database file, with or without a trailing checksum.
 
 use std::fmt;
 use std::fs;
@@ -10,17 +10,17 @@ use bytes::Bytes;
 use quorra_core::store::bolt::{Damage, File};
 use sha2::{Digest, Sha256};
 
-/// What a snapshot has behind its pages: their SHA-256.
+/// The size of the SHA-256 that follows a snapshot's pages.
 const CHECKSUM_BYTES: u64 = 32;
-/// The length of the pages is a multiple of this: so a checksum is told from them (etcd).
+/// The pages' total size is a multiple of this. As in etcd, the remainder reveals a trailing checksum.
 const SECTOR_BYTES: u64 = 512;
 
-/// Why a file is of no use.
+/// Why a database file cannot be read.
 #[derive(Debug)]
 pub enum FileError {
-    /// The operating system's reason.
+    /// An I/O error.
     Io(io::Error),
-    /// It is not what it should be.
+    /// The content is corrupt.
     Damaged(Damage),
 }
 
@@ -47,7 +47,7 @@ impl From<io::Error> for FileError {
     }
 }
 
-/// A file that is read where it lies.
+/// An open bbolt file, which is read on demand.
 #[derive(Debug)]
 pub struct Snapshot {
     path: PathBuf,
@@ -57,10 +57,10 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Opens it; nothing of it was looked at.
+    /// Opens the file without validating its content.
     ///
     /// # Errors
-    /// The operating system's.
+    /// If the file cannot be opened.
     pub fn open(path: &Path) -> io::Result<Self> {
         let file = fs::File::open(path)?;
         let length = file.metadata()?.len();
@@ -69,7 +69,7 @@ impl Snapshot {
         Ok(Self { path: path.to_path_buf(), file, bytes, has_checksum })
     }
 
-    /// Where it is.
+    /// The file's path.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
@@ -80,10 +80,10 @@ impl Snapshot {
         &self.file
     }
 
-    /// Whether the checksum is right that stands behind the pages.
+    /// Verifies the trailing checksum.
     ///
     /// # Errors
-    /// There is none, or it is another one; in etcd's words.
+    /// If the checksum is missing or wrong, with etcd's message, or if a read fails.
     pub fn check(&self) -> Result<(), String> {
         if !self.has_checksum {
             return Err("snapshot missing hash but --skip-hash-check=false".into());

@@ -1,4 +1,4 @@
-//! A data directory that begins with a state.
+//! Creates a data directory from an existing state, for a restore or a takeover.
 
 use std::path::{Path, PathBuf};
 
@@ -90,7 +90,7 @@ fn write(
     disk::write(paths, bootstrap.operations().into_iter()).map_err(failed)
 }
 
-/// Whoever is told that all went well gives up the files that the state came from.
+/// Verifies the checkpoint on disk, because the operator may delete the source once success is reported.
 fn read_back(paths: &Paths, file: File) -> Result<(), DataDirError> {
     let path = paths.of(file);
     let unreadable = |error: DecodeError| DataDirError::Unreadable(path.clone(), error.rule);

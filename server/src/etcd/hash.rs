@@ -1,4 +1,4 @@
-//! `hashkv`: the hash of a snapshot's history, as a member that began with it would tell it.
+//! `hashkv`: the hash of a snapshot's v3 history, as a member restored from it would report it.
 
 use std::path::Path;
 

@@ -27,11 +27,11 @@ mod kind {
     pub(super) const SNAPSHOT: u64 = 5;
 }
 
-/// What is written of a file at once; a crash may leave any of it out.
+/// The unit of atomic disk writes. A crash may leave any unsynced sector unwritten.
 const SECTOR_BYTES: usize = 512;
 const CUT: &str = "the file ends within a record";
 
-/// What a log tells.
+/// The decoded content of etcd's WAL.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Log {
     pub(super) member: MemberId,
@@ -108,8 +108,8 @@ impl Log {
         Ok(entries.map(|(index, (_, payload))| (*index, payload)))
     }
 
-    /// Takes the records of a file. Only the last one may end within a record: then a crash has cut
-    /// it, and what it says was promised to nobody.
+    /// Reads the records of one WAL file. Only the last file may end in a partial record: that is a torn
+    /// write, which was never acknowledged.
     pub(super) fn take(
         &mut self,
         bytes: Bytes,
@@ -131,7 +131,7 @@ impl Log {
         Ok(())
     }
 
-    /// False at the end of what was written.
+    /// Reads one record. Returns false at the end of the written data.
     fn take_record(&mut self, reader: &mut Reader, begins: bool) -> Result<bool, &'static str> {
         let frame = reader.u64().map_err(|_| CUT)?;
         if frame == 0 {
@@ -167,7 +167,7 @@ impl Log {
             kind::STATE => (self.term, self.commit_index) = (content.number(1), content.number(3)),
             kind::ENTRY => {
                 let index = content.number(3);
-                // A later leader has put others in their place.
+                // A later leader has overwritten any entries from this index on.
                 self.entries.split_off(&index);
                 let is_in_database = index <= self.applied_index;
                 let payload = Payload::decode(content.number(1), content.text(4), is_in_database)?;
@@ -183,8 +183,8 @@ impl Log {
     }
 }
 
-/// Whether a part of a record was never written, as etcd looks for it: some sector of it is empty. One
-/// that is damaged was promised to somebody, and what stands behind it, too.
+/// Detects a torn write as etcd does: the record's part of some sector is all zeros. Any other damage is
+/// corruption of data that may have been acknowledged.
 fn is_torn(file: &[u8], start: usize, end: usize) -> bool {
     let mut at = start;
     while at < end {

@@ -1,8 +1,8 @@
-//! Who the members of an etcd's cluster are.
+//! Recovers the membership of an etcd cluster.
 //!
-//! Since 3.6 its file tells. Before that v2's store is what counts: the file may still have those of an
-//! older cluster, if the member was ever restored from a snapshot. Names and client URLs are published by
-//! each member itself, once it has started.
+//! Since etcd 3.6, the database is authoritative. Before that, the v2 store is: after a snapshot restore, the
+//! database may still list the old cluster's members. Each member publishes its own name and client URLs when
+//! it starts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +35,7 @@ struct Described {
     peer_urls: Option<Vec<String>>,
     #[serde(default, rename = "isLearner")]
     is_learner: bool,
-    /// A learner becomes a voter, and stays what else it is.
+    /// The change only promotes a learner to a voter.
     #[serde(default, rename = "isPromote")]
     is_promoted: bool,
 }

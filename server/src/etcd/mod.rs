@@ -1,7 +1,7 @@
-//! Data of etcd's: its snapshots, and the data directories of its members.
+//! Reads etcd's snapshots and data directories.
 //!
-//! Whatever comes from there becomes the checkpoint that a member of a new cluster begins with
-//! ([`found`]): complete, or not at all. The files themselves are only read.
+//! The imported data atomically becomes the initial checkpoint of a member ([`found`]). The contents of
+//! etcd's files are never modified.
 
 mod entry;
 mod export;

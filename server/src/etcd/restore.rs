@@ -14,41 +14,41 @@ use super::{FileError, Snapshot};
 use crate::bootstrap;
 use crate::data_dir::DataDir;
 
-/// What `etcdutl snapshot restore` wants to know.
+/// The arguments of `etcdutl snapshot restore`.
 #[derive(Clone, Debug)]
 pub struct Restore {
     /// The snapshot.
     pub snapshot: PathBuf,
     /// The directory that is made.
     pub data_dir: PathBuf,
-    /// This member among those of the new cluster.
+    /// This member's name in the new cluster.
     pub name: String,
-    /// All of them: `NAME=URL,..`.
+    /// The new cluster's members, as `NAME=URL,..`.
     pub initial_cluster: String,
-    /// Makes the ids of members and cluster.
+    /// The cluster token, from which the member and cluster IDs are derived.
     pub token: String,
     /// This member's peer URLs.
     pub peer_urls: String,
     /// Takes a file without a checksum, or with a wrong one.
     pub skip_hash_check: bool,
-    /// How many revisions are left out behind the newest one, all of them compacted: so nobody who
-    /// knew the old cluster sees time run backwards. Zero is none.
+    /// How much to raise the revision, so that clients of the old cluster never see it go backwards. The
+    /// skipped revisions are marked compacted. Zero disables this.
     pub bump_revision: u64,
 }
 
 /// What an operator should know of a directory that was restored.
 #[derive(Clone, Copy, Debug)]
 pub struct Restored {
-    /// How many keys had a lease that is no more: they have none.
+    /// How many keys were detached from a lease that no longer exists.
     pub orphans: u64,
     /// Whether v2's keys and users were in the snapshot.
     pub has_v2: bool,
 }
 
-/// Makes the directory.
+/// Restores a snapshot into a new data directory.
 ///
 /// # Errors
-/// In etcd's words, where it has some; then there is no such directory.
+/// If the arguments, the snapshot or the directory are unusable. Messages match etcd's where it has one.
 pub fn restore(asked: &Restore) -> Result<Restored, String> {
     restore_with_wal_dir(asked, None)
 }

@@ -1,4 +1,4 @@
-//! v2's store of an etcd up to 3.5: its last snapshot, and what the log has behind that.
+//! Recovers the v2 store of etcd 3.5 or earlier, from its last snapshot and the WAL entries after it.
 //!
 //! ```text
 //! /0    members and cluster version      what is changed there takes an index
@@ -18,7 +18,7 @@ use serde::Deserialize;
 
 use super::v2_snapshot::{Content, NANOSECONDS, Node};
 
-/// Users and roles, each as it stands in its node, by its path below `/2`; none for a directory.
+/// The JSON documents of users and roles, by their path under `/2`. `None` marks a directory.
 type Documents = BTreeMap<String, Option<String>>;
 
 /// A v2 store while the WAL is replayed onto it.
@@ -72,7 +72,7 @@ fn collect(path: &str, node: Node, documents: &mut Documents) {
     }
 }
 
-/// What etcd does with a request of its log. What it refused then is refused again.
+/// Applies a v2 request from the WAL as etcd does. A request that etcd rejected is rejected again.
 fn carry_out(store: &mut Store, documents: &mut Documents, request: &Message) {
     let (method, path) = (request.text(2), request.text(3));
     if method == "SYNC" {
@@ -83,7 +83,8 @@ fn carry_out(store: &mut Store, documents: &mut Documents, request: &Message) {
     if let Some(path) = path.strip_prefix(b"/1") {
         if let Some(write) = write(&method, Path::clean(path), request) {
             let expiration = request.number(9).cast_signed();
-            // Its last second is the one that it has to live.
+            // `write` uses a TTL of one second, so applying it one second early reproduces the expiration
+            // time.
             let _refused = store.apply(&write, WallTime(expiration.saturating_sub(NANOSECONDS)));
         }
         return;
@@ -98,8 +99,8 @@ fn carry_out(store: &mut Store, documents: &mut Documents, request: &Message) {
     }
 }
 
-/// Carries out what is asked of users and roles. False if it was refused: etcd makes its directories, and
-/// its switch, anew whenever it starts, and only the first time they are not there.
+/// Applies a write to users or roles, and returns false if it is rejected. Rejections are normal: etcd tries
+/// to create its auth directories and the `enabled` key at every start.
 fn change_document(
     documents: &mut Documents,
     method: &[u8],

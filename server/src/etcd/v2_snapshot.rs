@@ -138,7 +138,7 @@ impl EventNode {
 }
 
 fn entry(name: String, node: Node) -> Result<Entry, String> {
-    /// Go's time that is none.
+    /// Go's zero time, which means no expiration.
     const NEVER: &str = "0001-01-01T00:00:00Z";
     let expiration = match node.expire_time.as_str() {
         NEVER => None,
@@ -156,7 +156,7 @@ fn entry(name: String, node: Node) -> Result<Entry, String> {
     })
 }
 
-/// Reads a time of Go's, which is local.
+/// Parses an RFC 3339 time, which Go writes with the local UTC offset.
 fn instant(text: &str) -> Result<WallTime, String> {
     const DATE_AND_TIME_BYTES: usize = 19;
     let wrong = || format!("{text:?} is not a valid time");

@@ -92,13 +92,13 @@ pub(super) fn default_cluster(name: &str, urls: &[Url]) -> String {
     urls.iter().map(|url| format!("{name}={url}")).collect::<Vec<_>>().join(",")
 }
 
-/// A member that listens on every address tells the others the one of its default route, not
-/// `localhost`. Finding it sends nothing: connecting a datagram socket only picks a route.
+/// A member that listens on 0.0.0.0 advertises the address of its default route instead of `localhost`. No
+/// packet is sent: connecting a UDP socket only selects a route.
 fn advertise_default_route(advertised: &mut [Url], listening: &[Url]) {
     let everywhere = IpAddr::from([0, 0, 0, 0]);
     let is_everywhere =
         |url: &&Url| url.bind_address().is_ok_and(|address| address.ip() == everywhere);
-    // The first one counts (etcd).
+    // As in etcd, only the first listen URL is considered.
     let Some(listener) = listening.first().filter(is_everywhere) else { return };
     let route = UdpSocket::bind(("0.0.0.0", 0))
         .and_then(|socket| socket.connect(("192.0.2.1", 9)).and_then(|()| socket.local_addr()));

@@ -1,4 +1,4 @@
-//! What the flags of a member amount to, once they make sense together.
+//! The validated configuration of a member.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -17,12 +17,12 @@ use crate::otlp;
 use crate::tokens::AuthToken;
 use crate::urls::Url;
 
-/// Whether the first members form a cluster, or join one that runs.
+/// `--initial-cluster-state`
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InitialState {
-    /// They form one.
+    /// Bootstrap a new cluster.
     New,
-    /// They join one.
+    /// Join a running cluster.
     Existing,
 }
 
@@ -31,9 +31,9 @@ pub enum InitialState {
 pub enum ProxyMode {
     /// It is a member.
     Off,
-    /// One that passes only GET.
+    /// A proxy that forwards only GET requests.
     ReadOnly,
-    /// One that passes everything.
+    /// A proxy that forwards all requests.
     On,
 }
 
@@ -48,9 +48,9 @@ pub struct ProxyFlags {
     pub refresh_interval: Duration,
     /// `--proxy-dial-timeout`
     pub dial_timeout: Duration,
-    /// `--proxy-write-timeout`; zero is none.
+    /// `--proxy-write-timeout`. Zero disables it.
     pub write_timeout: Duration,
-    /// `--proxy-read-timeout`; zero is none.
+    /// `--proxy-read-timeout`. Zero disables it.
     pub read_timeout: Duration,
 }
 
@@ -61,7 +61,7 @@ pub struct Discovery {
     pub url: String,
     /// `--discovery-proxy`
     pub proxy: Option<String>,
-    /// `--discovery-fallback`: whether one that comes too late becomes a proxy.
+    /// `--discovery-fallback`: whether to become a proxy if the cluster is already full.
     pub falls_back: bool,
 }
 
@@ -93,26 +93,26 @@ pub struct Config {
     pub listen_peer_urls: Vec<Url>,
     /// `--listen-client-urls`
     pub listen_client_urls: Vec<Url>,
-    /// `--listen-client-http-urls`: if there are some, the others are for gRPC alone.
+    /// `--listen-client-http-urls`. If set, `--listen-client-urls` serves only gRPC.
     pub listen_http_urls: Vec<Url>,
     /// `--socket-reuse-port`
     pub reuse_port: bool,
     /// `--initial-advertise-peer-urls`
     pub advertise_peer_urls: Vec<Url>,
-    /// `SetMemberLocalAddr`: from where peers are dialed; none leaves it to the system.
+    /// `SetMemberLocalAddr`: the source address of peer connections. With `None`, the OS chooses.
     pub local_address: Option<IpAddr>,
     /// `--advertise-client-urls`
     pub advertise_client_urls: Vec<Url>,
     /// `--initial-cluster`, still as text: it counts only for a member without data. Empty if the
     /// members are to be discovered.
     pub initial_cluster: String,
-    /// Whether that was given, and is no default.
+    /// Whether `--initial-cluster` was set explicitly.
     pub lists_members: bool,
-    /// Where the first members find each other.
+    /// The v2 discovery settings.
     pub discovery: Option<Discovery>,
-    /// The same at a v3 cluster.
+    /// The v3 discovery settings.
     pub v3_discovery: Option<V3Discovery>,
-    /// Which names tell the first members.
+    /// The DNS SRV discovery settings.
     pub service_records: Option<ServiceRecords>,
     /// `--initial-cluster-state`
     pub initial_state: InitialState,
@@ -128,7 +128,7 @@ pub struct Config {
     pub request_bytes_max: usize,
     /// `--quota-backend-bytes`; none is no quota.
     pub quota_bytes: Option<u64>,
-    /// `--memory-limit`; zero leaves it to the machine, none is no limit.
+    /// `--memory-limit`. Zero derives the limit from the available memory, and `None` disables it.
     pub memory_bytes_max: Option<u64>,
     /// `--pre-vote`
     pub pre_vote: bool,
@@ -136,7 +136,7 @@ pub struct Config {
     pub auto_compaction: AutoCompaction,
     /// `--max-learners` and `--auto-promote`
     pub learners: LearnerPolicy,
-    /// `--feature-gates=LeaseCheckpoint=true`: how often; none is never.
+    /// The lease checkpoint interval, if `--feature-gates=LeaseCheckpoint=true`.
     pub lease_checkpoint_interval: Option<Duration>,
     /// `--strict-reconfig-check`
     pub strict_reconfig_check: bool,
@@ -162,7 +162,7 @@ pub struct Config {
     pub v2_is_explicit: bool,
     /// `--enable-discovery-service`
     pub discovery_service: bool,
-    /// `--cors`; empty if it was not given, and `*` itself where it was.
+    /// `--cors`. Empty if unset. An explicit `*` is kept as an entry.
     pub cors: Vec<String>,
     /// `--host-whitelist`; empty allows all.
     pub host_whitelist: Vec<String>,
@@ -194,7 +194,7 @@ pub struct Config {
     pub audit: Option<crate::logging::AuditSettings>,
     /// `--warning-unary-request-duration` and `--warning-apply-duration`.
     pub slow_thresholds: quorra_net::host::SlowThresholds,
-    /// `--proxy` and its kind.
+    /// `--proxy` and the `--proxy-*` flags.
     pub proxy: ProxyFlags,
 }
 
@@ -225,7 +225,7 @@ impl Config {
         let v3_discovery = V3Discovery::read(&values)?;
         let listed = addresses::listed_members(&values);
         let (discovery, service_records) = discovery(&values, &listed, v3_discovery.is_some())?;
-        // etcd asks for it only on the command line, and nobody is told where a proxy listens.
+        // etcd requires `--advertise-client-urls` only on the command line, and a proxy advertises nothing.
         let may_be_proxy = proxy.mode != ProxyMode::Off
             || discovery.as_ref().is_some_and(|discovery| discovery.falls_back);
         let listens_elsewhere = given.contains_key("listen-client-urls")
@@ -330,7 +330,7 @@ impl Config {
     }
 }
 
-/// How the first members are found, in one way at most.
+/// Reads the discovery flags. At most one bootstrap method may be set.
 fn discovery(
     values: &Values<'_>,
     cluster: &str,
@@ -351,7 +351,7 @@ fn discovery(
     Ok((discovery, records))
 }
 
-/// How much of the past is kept: a time (a mere number is hours), or so many revisions.
+/// How much history to retain: a duration (a bare number means hours), or a number of revisions.
 fn auto_compaction(
     values: &Values<'_>,
     warnings: &mut Vec<String>,
@@ -442,7 +442,7 @@ fn v3_options(values: &Values<'_>, warnings: &mut Vec<String>) -> Result<V3Optio
     };
     let [least, silence, answer] = ["min-time", "interval", "timeout"]
         .map(|name| values.duration(&format!("grpc-keepalive-{name}")));
-    // Where etcd sets nothing, gRPC's own defaults count; and it never pings more than once a second.
+    // If either value is zero, etcd falls back to gRPC's defaults. gRPC pings at most once a second.
     let is_set = !silence.is_zero() && !answer.is_zero();
     let (silence_max, answer_time_max) = match is_set {
         true => (silence.max(Duration::from_secs(1)), answer),
@@ -457,12 +457,12 @@ fn v3_options(values: &Values<'_>, warnings: &mut Vec<String>) -> Result<V3Optio
             silence_max,
             answer_time_max,
         },
-        // etcd's least.
+        // 100 ms is etcd's minimum.
         progress_interval: interval.unwrap_or(USUAL).max(Duration::from_millis(100)),
     })
 }
 
-/// The heartbeat interval and the election timeout, far enough apart.
+/// Reads the heartbeat interval and the election timeout, which must be at least five times as long.
 fn timeouts(values: &Values<'_>) -> Result<(Duration, Duration), String> {
     let heartbeat = values.number("heartbeat-interval");
     let election = values.number("election-timeout");
@@ -507,7 +507,7 @@ fn proxy_flags(values: &Values<'_>, warnings: &mut Vec<String>) -> Result<ProxyF
     })
 }
 
-/// How long a token lasts. etcd takes nothing, and less, for 300 seconds.
+/// `--auth-token-ttl`. As in etcd, zero or less means 300 seconds.
 fn token_ttl(values: &Values<'_>) -> Duration {
     const DEFAULT: u64 = 300;
     let seconds = values.number("auth-token-ttl");

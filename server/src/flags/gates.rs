@@ -1,4 +1,4 @@
-//! `--feature-gates`: of etcd's gates a few change something here, and the others say that they do not.
+//! `--feature-gates`. A few of etcd's gates have an effect, and the others cause a warning.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -11,9 +11,9 @@ use crate::urls::Url;
 const LOCAL_ADDRESS: &str = "SetMemberLocalAddr";
 const CHECKPOINT: &str = "LeaseCheckpoint";
 const PERSIST: &str = "LeaseCheckpointPersist";
-/// Stands for each gate of that stage which is not named itself.
+/// Sets every alpha gate that is not named explicitly.
 const ALL_ALPHA: &str = "AllAlpha";
-/// etcd's, where no flag changes it either.
+/// etcd's interval, which has no flag there either.
 const LEASE_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
 /// Warns of each gate that is named and changes nothing.
@@ -29,8 +29,8 @@ pub(super) fn check(values: &Values<'_>, warnings: &mut Vec<String>) -> Result<(
     Ok(())
 }
 
-/// How often a leader logs what leases have left, if it does. That is always kept on disk, as in etcd
-/// since 3.6.
+/// How often the leader checkpoints the remaining lease TTLs, if enabled. Checkpoints are always persisted,
+/// as in etcd since 3.6.
 pub(super) fn lease_checkpoint_interval(values: &Values<'_>) -> Result<Option<Duration>, String> {
     let checkpoints = is_on(values, CHECKPOINT, "experimental-enable-lease-checkpoint")?;
     // The old flag alone is no error, because etcd 3.7 ignores its variable and its config key.
@@ -42,9 +42,10 @@ pub(super) fn lease_checkpoint_interval(values: &Values<'_>) -> Result<Option<Du
     Ok(checkpoints.then_some(LEASE_CHECKPOINT_INTERVAL))
 }
 
-/// The address from which peers are dialed, if that is asked for: the first advertised one that is an IP
-/// of a real network (etcd). Peers that check a certificate against where it comes from need it on a
-/// machine with several addresses.
+/// The source address of peer connections, if the gate is on.
+///
+/// As in etcd, it is the first advertised IP address that is neither loopback nor unspecified. A multihomed
+/// host needs it when peers check its certificate against the source address.
 pub(super) fn local_address(
     values: &Values<'_>,
     advertised: &[Url],
@@ -64,7 +65,7 @@ pub(super) fn local_address(
     Ok(found)
 }
 
-/// Whether an alpha gate is on: as it is named, or else by the flag that it once was, or by its stage.
+/// Whether an alpha gate is on. An explicit value overrides both its old experimental flag and `AllAlpha`.
 fn is_on(values: &Values<'_>, name: &str, flag: &str) -> Result<bool, String> {
     let otherwise = values.boolean(flag) || gate(values, ALL_ALPHA)? == Some(true);
     Ok(gate(values, name)?.unwrap_or(otherwise))

@@ -9,7 +9,7 @@ use rustix::fs::{Dev, FileType, fstat, stat};
 use super::values::Values;
 use crate::logging::{self, AuditSettings, Format, Output, Rotation};
 
-/// Logging. What only etcd 3.4 has is read where its successor says nothing.
+/// Reads the logging flags. A flag of etcd 3.4 is used only if its replacement is unset.
 pub(super) fn read(
     values: &Values<'_>,
     warnings: &mut Vec<String>,

@@ -1,8 +1,9 @@
 //! The command line and the environment, as etcd reads them.
 //!
-//! One dash or two, `--flag value` or `--flag=value`, booleans without a value; each flag also as
-//! an `ETCD_*` variable, but never both. A `--config-file` stands for all of it (etcd). What cannot be read at all is exit code 2 with the usage;
-//! what can be read and makes no sense is exit code 1 with one line.
+//! Flags take one or two dashes, as `--flag value` or `--flag=value`, and booleans need no value. Each flag
+//! can be set by an `ETCD_*` variable instead, but not both ways. As in etcd, `--config-file` overrides all
+//! flags and variables. A syntax error prints the usage and exits with 2. An invalid configuration prints one
+//! line and exits with 1.
 
 mod addresses;
 mod backup_key;
@@ -42,9 +43,9 @@ pub use v3_discovery::V3Discovery;
 /// What the command line asks for.
 #[derive(Debug)]
 pub enum Asked {
-    /// A member, and what its operator should be warned of.
+    /// Run a member with this configuration, and log these warnings.
     Member(Box<Config>, Vec<String>),
-    /// Nothing but this text on stdout.
+    /// Print this text to stdout and exit.
     Text(String),
 }
 
@@ -58,14 +59,14 @@ pub struct UsageError {
 }
 
 impl UsageError {
-    /// A flag that makes no sense.
+    /// The error for flags that parse but fail validation.
     fn verifying(reason: &str) -> Self {
         let message = format!("error verifying flags, {reason}. See 'quorra --help'.\n");
         Self { code: 1, message }
     }
 }
 
-/// The values that somebody gave, by flag; defaults stay out.
+/// The explicitly set values, by flag name. Defaults are not included.
 type Given = BTreeMap<&'static str, String>;
 
 /// Where the values come from.
@@ -77,7 +78,7 @@ enum Source {
     File,
 }
 
-/// Reads the arguments behind the program's name, and the environment.
+/// Parses the arguments (without the program name) and the environment.
 pub fn read(
     arguments: Vec<String>,
     environment: impl IntoIterator<Item = (String, String)>,
@@ -164,7 +165,7 @@ fn combined(flag: Flag, mut values: Vec<&str>) -> String {
     values.pop().unwrap_or_default().to_string()
 }
 
-/// The lines of `--version`; scripts take the first from etcd.
+/// The output of `--version`. The first line matches etcd's, because scripts parse it.
 fn version() -> String {
     format!(
         "etcd Version: {}\nquorra Version: {}\nOS/Arch: {}/{}\nGit SHA: {}\nFormat Level: {}\n",
@@ -177,7 +178,7 @@ fn version() -> String {
     )
 }
 
-/// Go's spelling to one that leaves nothing open: `--flag=value`, whatever the value begins with.
+/// Rewrites Go-style flags as `--flag=value`, which is unambiguous even if the value starts with a dash.
 fn normalise(arguments: Vec<String>) -> Vec<String> {
     let mut normal = vec!["quorra".to_string()];
     let mut arguments = arguments.into_iter().peekable();
@@ -272,14 +273,14 @@ fn is_ours(name: &str, value: &str) -> bool {
     name.starts_with("ETCD_") && !name.starts_with("ETCDCTL_") && !value.is_empty()
 }
 
-/// The path of the config file, if there is one; the flag counts before the variable (etcd).
+/// The path of the config file, if any. As in etcd, the flag overrides the variable.
 fn config_file(given: &Given, environment: &[(String, String)]) -> Option<String> {
     let flag = given.get("config-file").filter(|path| !path.is_empty()).cloned();
     let variable = environment.iter().find(|(name, _)| name == "ETCD_CONFIG_FILE");
     flag.or_else(|| variable.map(|(_, path)| path.clone()))
 }
 
-/// Names everything that a config file makes meaningless.
+/// Warns about each flag and variable that is ignored because of the config file.
 fn warn_of_ignored(
     path: &str,
     given: &Given,
@@ -341,7 +342,7 @@ fn warn_of_spellings(given: &Given, warnings: &mut Vec<String>) {
     }
 }
 
-/// No flag is dropped in silence.
+/// Rejects or warns about unsupported flags, so that none is silently ignored.
 fn check_support(given: &Given, warnings: &mut Vec<String>) -> Result<(), UsageError> {
     for flag in table::all() {
         let Some(value) = given.get(flag.name).filter(|value| *value != flag.default) else {

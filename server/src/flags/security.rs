@@ -1,12 +1,11 @@
-//! What the flags say about TLS, and about who is heard as a member.
+//! The flags for TLS and peer authentication.
 
 use std::path::PathBuf;
 
 use super::values::Values;
 use crate::tls::{Protocol, Settings, Version};
 
-/// The longest that a certificate of the member's own making may last: its dates end with the year
-/// 9999 (RFC 5280, 4.1.2.5).
+/// The maximum validity of a self-signed certificate. X.509 dates end with the year 9999 (RFC 5280, 4.1.2.5).
 const YEARS_MAX: u32 = 1_000;
 
 /// The flags of `--help`'s section "Security" that are about connections.
@@ -52,7 +51,7 @@ impl Security {
             client_cert_auth: values.boolean("client-cert-auth"),
             allowed_common_names: values.list("client-cert-allowed-cn"),
             allowed_host_names: values.list("client-cert-allowed-hostname"),
-            // etcd takes a client from wherever it comes.
+            // etcd does not check a client's source address against its certificate.
             checks_address: false,
             self_signed: false,
             protocol: protocol.clone(),

@@ -33,7 +33,7 @@ pub(super) fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// A duration as Go's `time.ParseDuration` reads it; a negative one is none at all.
+/// Parses a duration as Go's `time.ParseDuration` does, except that a negative one becomes zero.
 pub(super) fn duration(text: &str) -> Option<std::time::Duration> {
     signed_duration(text).filter(|_| !text.contains(['d', 'w', 'y']))
 }

@@ -1,5 +1,5 @@
-//! The command line and the environment as text. The system gives bytes, and somebody's variable
-//! that is none of ours may hold any.
+//! Converts the arguments and the environment to UTF-8. Invalid bytes in unrelated variables are not an
+//! error.
 
 use std::ffi::OsString;
 
@@ -8,7 +8,7 @@ use super::{UsageError, table};
 /// The arguments, each of them as text.
 ///
 /// # Errors
-/// One of them is none.
+/// If an argument is not valid UTF-8.
 pub fn arguments(given: impl Iterator<Item = OsString>) -> Result<Vec<String>, UsageError> {
     let text = |argument: OsString| {
         argument.into_string().map_err(|argument| UsageError {
@@ -22,7 +22,7 @@ pub fn arguments(given: impl Iterator<Item = OsString>) -> Result<Vec<String>, U
 /// The variables that may be meant for a member, as text.
 ///
 /// # Errors
-/// One of them holds none.
+/// If the variable of a flag is not valid UTF-8.
 pub fn environment(
     given: impl Iterator<Item = (OsString, OsString)>,
 ) -> Result<Vec<(String, String)>, UsageError> {

@@ -10,7 +10,7 @@ use crate::urls::Url;
 /// Where collectors take OTLP over gRPC, as etcd sends it.
 const GRPC_PORT: u16 = 4317;
 
-/// None if it was not asked for.
+/// Returns `None` if tracing is disabled.
 pub(super) fn read(
     values: &Values<'_>,
     warnings: &mut Vec<String>,

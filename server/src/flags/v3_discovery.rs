@@ -8,12 +8,12 @@ use super::values::Values;
 use crate::tls::ClientTlsOptions;
 use crate::urls::Url;
 
-/// What the family says.
+/// The v3 discovery settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct V3Discovery {
     /// Names the new cluster.
     pub token: String,
-    /// Where the cluster that brings it together is reached.
+    /// The client URLs of the discovery cluster.
     pub endpoints: Vec<Url>,
     /// How long connecting to one may take.
     pub dial_timeout: Duration,
@@ -23,12 +23,12 @@ pub struct V3Discovery {
     pub user: Option<(String, String)>,
     /// `-cacert`, `-cert`, `-key`
     pub files: [Option<PathBuf>; 3],
-    /// Whether any certificate will do.
+    /// Skips verification of the server's certificate.
     pub trusts_all: bool,
 }
 
 impl V3Discovery {
-    /// None if it was not asked for.
+    /// Returns `None` if v3 discovery is not configured.
     pub(super) fn read(values: &Values<'_>) -> Result<Option<Self>, String> {
         let (token, endpoints) =
             (values.text("discovery-token"), values.list("discovery-endpoints"));
@@ -49,7 +49,7 @@ impl V3Discovery {
             (false, false) => Url::parse(&format!("http://{text}")),
         };
         let user = values.text("discovery-user");
-        // As in etcd's tools the password may stand behind the name.
+        // As in etcd's tools, the user may be given as `name:password`.
         let user = match user.split_once(':') {
             Some((name, password)) => Some((name.to_string(), password.to_string())),
             None if user.is_empty() => None,

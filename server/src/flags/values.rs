@@ -1,4 +1,4 @@
-//! What was given for a flag, in the form that the flag has.
+//! Typed access to flag values.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::{Given, syntax, table};
 use crate::urls::Url;
 
-/// The given values with the table's defaults behind them. Every value was checked against its
-/// flag's kind before.
+/// The given values, falling back to the table's defaults. Each was already validated against its flag's
+/// kind.
 pub(super) struct Values<'a>(pub(super) &'a Given);
 
 impl Values<'_> {
@@ -49,7 +49,7 @@ impl Values<'_> {
             .map_err(|_| format!("--{name} must not be negative (set to {number})"))
     }
 
-    /// Negative ones count as none.
+    /// A negative duration becomes zero.
     pub(super) fn duration(&self, name: &str) -> Duration {
         syntax::signed_duration(&self.text(name)).unwrap_or_default()
     }
@@ -70,7 +70,8 @@ impl Values<'_> {
         entries.map(str::to_string).collect()
     }
 
-    /// What `--cors` lists. Whether `*` was said or is the default makes a difference.
+    /// The origins in `--cors`. Empty if unset, because an explicit `*` is treated differently from the
+    /// default.
     pub(super) fn origins(&self) -> Vec<String> {
         let given = self.0.get("cors").filter(|text| !text.is_empty());
         let entries = given.into_iter().flat_map(|text| text.split(','));

@@ -1,4 +1,4 @@
-//! One call: messages there, messages back, and what came of it.
+//! One gRPC call: its request stream, response stream and status.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use http::HeaderMap;
 use prost::Message;
 use quorra_net::grpc::{Code, MessageReader, Status, is_content_type, put_prefix};
 
-/// A call that has begun. To drop it ends it.
+/// A call in progress. Dropping it cancels the call.
 #[derive(Debug)]
 pub struct Call {
     out: SendStream<Bytes>,
@@ -22,14 +22,14 @@ pub struct Call {
     _open: Arc<()>,
 }
 
-/// How far the answer has come.
+/// The state of the response.
 #[derive(Debug)]
 enum Incoming {
-    /// Its head is not here: many servers send it with the first message.
+    /// Waiting for the headers, which many servers send only with the first message.
     Awaited(ResponseFuture),
-    /// Messages come.
+    /// Receiving messages.
     Body(RecvStream),
-    /// No more comes.
+    /// Finished with this status.
     Ended(Result<(), Status>),
 }
 
@@ -50,7 +50,8 @@ impl Call {
         }
     }
 
-    /// Sends a message; the `last` one ends this side. What the server does not read yet waits.
+    /// Sends a message, and closes the request stream if `last`. Data beyond the flow-control window is
+    /// buffered.
     ///
     /// # Errors
     /// The call is over: [`Call::next`] says why.
@@ -61,7 +62,7 @@ impl Call {
         self.out.send_data(bytes.freeze(), last).map_err(lost)
     }
 
-    /// Waits for the next message; none if the call has ended well. To stop waiting loses nothing.
+    /// Waits for the next message. Returns `None` once the call has ended successfully. Cancel-safe.
     ///
     /// # Errors
     /// The call has failed.
@@ -75,10 +76,10 @@ impl Call {
     /// Waits for the only message that the server sends.
     ///
     /// # Errors
-    /// The call has failed, or there is none.
+    /// If the call fails, or ends without a message.
     pub async fn only<A: Message + Default>(&mut self) -> Result<A, Status> {
         let message = self.next().await?;
-        // The status stands behind the message.
+        // The status is in the trailers, after the message.
         while self.next_bytes().await?.is_some() {}
         message.ok_or_else(|| Status::new(Code::Internal, "the response has no message"))
     }
@@ -95,7 +96,7 @@ impl Call {
                 },
                 Incoming::Body(body) => match body.data().await {
                     Some(Ok(bytes)) => {
-                        // Fails only if the call is over, which is told by what comes next.
+                        // This fails only if the call has ended, which the next read reports.
                         let _over = body.flow_control().release_capacity(bytes.len());
                         let messages = &mut self.messages;
                         let read = |message| messages.push_back(message);
@@ -116,7 +117,7 @@ impl Call {
     }
 }
 
-/// The answer's head: it says already how the call ended if that was at once.
+/// Handles the response headers. A trailers-only response already contains the status.
 fn begun(answer: http::Response<RecvStream>) -> Incoming {
     let (head, body) = answer.into_parts();
     let content_type = head.headers.get("content-type").map(http::HeaderValue::as_bytes);
@@ -138,7 +139,7 @@ fn status(fields: &HeaderMap) -> Result<(), Status> {
     }
 }
 
-/// The connection ended, or the server gave the call up.
+/// The status for a lost connection or a reset stream.
 fn lost(error: h2::Error) -> Status {
     let code = match error.reason() {
         Some(h2::Reason::CANCEL) => Code::Canceled,

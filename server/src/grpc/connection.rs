@@ -17,23 +17,22 @@ use crate::client::ClientError;
 use crate::tls::{self, ClientTls, ClientTlsOptions};
 use crate::urls::{Scheme, Url};
 
-/// How much one answer may be ahead of its reader, and all of them.
+/// The HTTP/2 flow-control windows, per stream and per connection.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 
 /// How connections are made, and when one counts as dead.
 #[derive(Clone, Debug)]
 pub struct Dialer {
-    /// Whom to trust and what to show, if the URL asks for TLS; none is the system's authorities,
-    /// and nothing.
+    /// The CAs and client certificate for TLS URLs. `None` means the system's CAs and no certificate.
     pub tls: Option<ClientTls>,
     /// The longest that connecting may take.
     pub timeout: Duration,
-    /// How often a connection with open calls is tried.
+    /// The interval between keepalive pings while calls are open.
     pub keepalive_time: Duration,
-    /// How long it may leave that unanswered.
+    /// How long to wait for a ping's acknowledgment before closing the connection.
     pub keepalive_timeout: Duration,
-    /// The longest answer that is taken.
+    /// The maximum size of a response message.
     pub message_bytes_max: usize,
 }
 
@@ -44,7 +43,7 @@ pub struct Connection {
     /// Where the calls go: scheme and authority.
     origin: String,
     message_bytes_max: usize,
-    /// Every call has one of these.
+    /// Each open call holds a strong reference, so the keepalive task can tell whether there are any.
     calls: Weak<()>,
     /// The content of the dialer's TLS files when it was opened.
     tls: Option<Arc<rustls::ClientConfig>>,
@@ -54,7 +53,7 @@ impl Connection {
     /// Connects to where a URL points.
     ///
     /// # Errors
-    /// Nothing answers there in time, or one side does not trust the other.
+    /// If the connection or the TLS handshake fails or times out.
     pub async fn open(url: &Url, dialer: &Dialer) -> Result<Self, ClientError> {
         Self::open_probing(url, dialer, false).await
     }
@@ -102,7 +101,7 @@ impl Connection {
                 return Self::shake_hands(stream, url, dialer, probes).await;
             }
             Scheme::Https => url.host(),
-            // A path is no name; what listens there is on this machine.
+            // A socket path is not a host name, and the server is local.
             Scheme::Unixs => "localhost",
         };
         let (config, name) = match &dialer.tls {
@@ -143,7 +142,7 @@ impl Connection {
             let answers = async {
                 loop {
                     tokio::time::sleep(dialer_of.keepalive_time).await;
-                    // This task has one. Without calls a server takes pings for an attack.
+                    // This task holds one reference itself. Servers treat pings without open calls as abuse.
                     let ping = pings.ping(h2::Ping::opaque());
                     if Arc::strong_count(&open) > 1
                         && !matches!(timeout(dialer_of.keepalive_timeout, ping).await, Ok(Ok(_)))
@@ -152,7 +151,7 @@ impl Connection {
                     }
                 }
             };
-            // Whichever ends first: its calls learn from the connection's end.
+            // When either future ends, the connection is dropped, which fails its open calls.
             tokio::select! {
                 _ = connection => {}
                 () = answers => {}
@@ -168,7 +167,7 @@ impl Connection {
         Ok(Self { requests, origin, message_bytes_max: dialer.message_bytes_max, calls, tls: None })
     }
 
-    /// Begins a call of a method, `etcdserverpb.KV/Range` for one, with this metadata.
+    /// Starts a call of a method such as `etcdserverpb.KV/Range`, with this metadata.
     ///
     /// # Errors
     /// The connection is over; nothing was sent.

@@ -1,4 +1,4 @@
-//! Client URLs, as people write them.
+//! Parses client endpoints, including their abbreviated forms.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use crate::urls::Url;
 pub struct Endpoint {
     /// Where to connect.
     pub url: Url,
-    /// Without a slash at its end; empty for all but servers behind a gateway.
+    /// The path prefix, without a trailing slash. Empty unless the server is behind a gateway.
     pub base: String,
     /// As it was given.
     pub text: String,
@@ -22,8 +22,8 @@ impl fmt::Display for Endpoint {
 }
 
 impl Endpoint {
-    /// Reads an endpoint. Without a scheme it is that one; without a port it is the scheme's.
-    /// A port without a host, such as `:2379`, means this machine.
+    /// Parses an endpoint. The scheme defaults to `default_scheme`, and the port to the scheme's. A port
+    /// without a host, such as `:2379`, means this machine.
     pub fn parse(text: &str, default_scheme: &str) -> Result<Self, String> {
         let text = text.trim();
         let (scheme, rest) = text.split_once("://").unwrap_or((default_scheme, text));

@@ -1,7 +1,7 @@
 //! A client that fails over between the members of a cluster, for `quorractl` and `--rejoin-wiped`.
 //!
-//! As in etcd's own client: an endpoint that cannot be reached is passed over, and all are tried
-//! again until the command's time is over. [`policy`] decides which requests go to another endpoint.
+//! As in etcd's client, an unreachable endpoint is skipped, and all are retried until the command times out.
+//! [`policy`] decides which requests may fail over.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -27,7 +27,7 @@ const ATTEMPTS_MAX: usize = 100;
 const LOGINS_MAX: usize = 3;
 const AUTHENTICATE: &str = "etcdserverpb.Auth/Authenticate";
 
-/// Waits for something. What goes on beside it goes on only while somebody waits.
+/// Blocks on a future. Background tasks on the runtime make progress only during such a call.
 pub fn wait<T>(future: impl Future<Output = T>) -> T {
     crate::threads::block_on(future)
 }
@@ -37,9 +37,9 @@ pub fn wait<T>(future: impl Future<Output = T>) -> T {
 pub enum CallError {
     /// The server's reason.
     Refused(Status),
-    /// No endpoint is trusted, or trusts us: time changes nothing.
+    /// TLS verification failed on either side, so retrying cannot help.
     Distrust(String),
-    /// The command's time is over; why there was no answer until then, if that is known.
+    /// The command timed out. Holds the last failure, if known.
     Deadline(String),
 }
 
@@ -69,7 +69,7 @@ impl CallError {
 impl fmt::Display for CallError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            // What etcd's own client knows stands for itself.
+            // etcd's client prints the errors that it recognizes without the `rpc error` prefix.
             Self::Refused(status) if status.message.starts_with("etcdserver: ") => {
                 f.write_str(&status.message)
             }
@@ -82,7 +82,7 @@ impl fmt::Display for CallError {
     }
 }
 
-/// The endpoints, and how they are asked. Clones share their connections.
+/// A gRPC client that fails over between endpoints. Clones share their connections.
 #[derive(Clone)]
 pub struct Failover {
     settings: Arc<Settings>,
@@ -109,9 +109,9 @@ pub struct Settings {
 
 #[derive(Default)]
 struct Contact {
-    /// Shown with every call.
+    /// The auth token that is sent with each call.
     token: Mutex<Option<String>>,
-    /// By the place of their endpoint.
+    /// Indexed like `endpoints`.
     connections: Mutex<Vec<Option<Connection>>>,
     /// The endpoint to ask first.
     pinned: AtomicUsize,
@@ -127,11 +127,11 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Why one endpoint gave no answer.
+/// Why an attempt at one endpoint failed.
 enum Silence {
-    /// It was not even asked.
+    /// Connecting failed, so the request was not sent.
     Unreached(ClientError),
-    /// It was asked, and says so or went away.
+    /// The call failed with this status. The request may have reached the server.
     Refused(Status),
 }
 
@@ -162,7 +162,7 @@ impl Failover {
         Self { password_file, ..self }
     }
 
-    /// What it was made with.
+    /// The client's settings.
     #[must_use]
     pub fn settings(&self) -> &Settings {
         &self.settings
@@ -188,7 +188,8 @@ impl Failover {
         Self { state: Arc::new(state), ..self.clone() }
     }
 
-    /// As in etcd's client: who has no password does not log in, and connecting has its time.
+    /// Logs in, allowing one dial timeout per endpoint. As in etcd's client, an empty name or password skips
+    /// this.
     pub async fn connect(&self) -> Result<(), CallError> {
         match &self.settings.user {
             Some((name, password)) if !name.is_empty() && !password.is_empty() => {
@@ -201,7 +202,7 @@ impl Failover {
         }
     }
 
-    /// Gets a token, and shows it with every call from now on.
+    /// Obtains the auth token for all later calls.
     pub async fn log_in(&self) -> Result<(), CallError> {
         let Some((name, password)) = self.settings.user.clone() else { return Ok(()) };
         let Some(file) = &self.password_file else {
@@ -221,7 +222,7 @@ impl Failover {
         let answer = self.repeated::<AuthenticateResponse>(AUTHENTICATE, &request, Kind::Read);
         match answer.await {
             Ok(answer) => *lock(&self.state.token) = Some(answer.token),
-            // As in etcdctl: where nobody must log in, nobody has to.
+            // As in etcdctl, continue without a token if authentication is disabled.
             Err(CallError::Refused(status)) if Cause::of(&status) == Cause::AuthDisabled => {
                 *lock(&self.state.token) = None;
             }
@@ -250,7 +251,7 @@ impl Failover {
         wait(self.within(self.settings.command_timeout, self.ask(method, request, kind)))
     }
 
-    /// Gives something this time.
+    /// Runs `asking` with a timeout.
     pub async fn within<A>(
         &self,
         limit: Duration,
@@ -408,7 +409,8 @@ impl Failover {
         match silence {
             Silence::Refused(status) => {
                 let cause = Cause::of(&status);
-                // A leader is awaited for as long as an endpoint that is down.
+                // "No leader" does not count as an attempt: like an unreachable endpoint, it is retried until
+                // the timeout.
                 failures.refusals += usize::from(cause != Cause::NoLeader);
                 let is_futile = failures.refusals > ATTEMPTS_MAX
                     || cause == Cause::Learner && self.endpoints.len() == 1;
@@ -438,7 +440,7 @@ impl Failover {
         Ok(())
     }
 
-    /// The places of the endpoints, the one first that answered last.
+    /// The endpoint indexes, starting with the pinned one.
     fn order(&self) -> VecDeque<usize> {
         policy::order(self.pinned(), self.endpoints.len())
     }
@@ -455,7 +457,7 @@ impl Failover {
         metadata: &[(&'static str, String)],
     ) -> Result<A, Silence> {
         let mut call = self.begin(at, method, metadata).await?;
-        // An error here is told again, and better, by the answer.
+        // If sending fails, reading the response returns a more precise error.
         let _over = call.send(request, true);
         call.only().await.map_err(Silence::Refused)
     }
@@ -508,8 +510,8 @@ impl Failover {
         connections[at] = Some(connection);
     }
 
-    /// Begins a call of many messages at whichever endpoint can be reached, for as long as it
-    /// takes. The next one to begin prefers another endpoint.
+    /// Starts a streaming call at any reachable endpoint, with no timeout. The next call prefers another
+    /// endpoint.
     pub async fn stream(
         &self,
         method: &str,
@@ -521,19 +523,19 @@ impl Failover {
         Ok(call)
     }
 
-    /// The place of the endpoint that is asked first.
+    /// The index of the endpoint that is tried first.
     pub fn pinned(&self) -> usize {
         self.state.pinned.load(Ordering::Relaxed)
     }
 
-    /// If the endpoint at this place is asked first, the next one is from now on.
+    /// If endpoint `at` is pinned, pins the next one.
     pub fn pass_over(&self, at: usize) {
         let (next, order) = ((at + 1) % self.endpoints.len(), Ordering::Relaxed);
         let _has_moved = self.state.pinned.compare_exchange(at, next, order, order);
     }
 
-    /// Like [`Self::stream`], but without a probe, and its endpoint is still asked first.
-    /// Also returns that one's place.
+    /// Like [`Self::stream`], but skips the probe and leaves the endpoint pinned. Also returns the endpoint's
+    /// index.
     pub async fn pinned_stream(
         &self,
         method: &str,

@@ -1,9 +1,8 @@
-//! A gRPC client, for what asks a cluster from outside: one HTTP/2 connection to one member, with
-//! any number of calls at a time.
+//! A gRPC client for a cluster's client API. Concurrent calls to a member share one HTTP/2 connection.
 //!
-//! A [`Connection`] begins calls, a [`Call`] sends and receives messages. Neither repeats anything:
-//! a [`Failover`] knows what may be done twice, and where else to ask. It runs on tokio, which the
-//! member itself does without: a client waits for many things at once, and none of it is hot.
+//! A [`Connection`] starts calls, and a [`Call`] sends and receives messages. Neither retries: [`Failover`]
+//! decides what is safe to retry, and at which endpoint. Unlike the member's event loop, this client uses
+//! tokio, because it waits for many things at once and is not on a hot path.
 
 mod call;
 mod connection;

@@ -26,12 +26,12 @@ pub const CONFIRMATION_TIME: Duration = Duration::from_secs(1);
 /// The pause before an endpoint is tried again.
 pub(super) const PAUSE: Duration = Duration::from_millis(25);
 
-/// Whether a call may be repeated that a server may have seen.
+/// Whether a call is safe to retry after a server may have received it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// It changes nothing.
     Read,
-    /// It would be done twice.
+    /// A retry could apply it twice.
     Write,
 }
 

@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 
 use crate::grpc::Call;
 
-/// What may wait to be applied. Beyond it the source has to keep the events.
+/// The limit on buffered events. Beyond it, backpressure leaves them at the source.
 const QUEUE_BYTES: u32 = 64 << 20;
 
 type Received = Result<(WatchResponse, OwnedSemaphorePermit), String>;

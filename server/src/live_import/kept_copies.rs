@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::backup::IMPORT_COPY_PREFIX;
 
-/// With so many, the import waits for the operator.
+/// Once this many copies exist, the import waits for the operator to delete them.
 const COPIES_MAX: usize = 3;
 
 pub(super) fn path_of(directory: &Path, revision: i64) -> PathBuf {

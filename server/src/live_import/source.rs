@@ -210,7 +210,7 @@ impl SourceMember {
         let call =
             self.failover.within(TIMEOUT, Box::pin(self.failover.stream(method, &metadata))).await;
         let mut call = call.map_err(|error| self.failed(&error))?;
-        // The response repeats an error.
+        // A send error also surfaces when the response is read.
         let _over = call.send(request, is_last);
         Ok(call)
     }

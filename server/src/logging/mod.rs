@@ -1,5 +1,4 @@
-//! Logs: lines of JSON with the keys that etcd's operators already parse, or lines for people
-//! (where `->` is a tab).
+//! Logging, as JSON lines with etcd's keys, or in the console format. Below, `->` stands for a tab.
 //!
 //! ```text
 //! {"level":"info","ts":"2026-01-02T03:04:05.678Z","caller":"src/start.rs:9","msg":"stopped","by":"us"}
@@ -28,8 +27,8 @@ struct Logger {
     sinks: Mutex<Vec<Sink>>,
 }
 
-/// Sends all logs where the flags say, and lets a panic end the process with a line there: a
-/// broken invariant must not leave half a member running.
+/// Installs the logger, and a panic hook that logs and aborts. A broken invariant in one thread must not
+/// leave the rest of the member running.
 ///
 /// # Errors
 /// A file cannot be opened.
@@ -47,8 +46,8 @@ pub fn start(settings: &Settings) -> Result<(), String> {
     Ok(())
 }
 
-/// The target of the last line of a process that failed: etcd has a level of its own for it, which scripts
-/// look for.
+/// The log target for the error that ends the process. It selects etcd's `fatal` level, which scripts look
+/// for.
 pub const FATAL: &str = "fatal";
 
 /// Reads `--log-level` as etcd spells it, in capitals or not.
@@ -117,14 +116,14 @@ fn line(format: Format, record: &Record<'_>, now: SystemTime) -> String {
     }
 }
 
-/// The line of the source that says it, with the last folder of its path (as zap has it).
+/// The source location in zap's format, `directory/file:line`.
 fn caller(record: &Record<'_>) -> String {
     let file = record.file().unwrap_or_default();
     let start = file.rmatch_indices('/').nth(1).map_or(0, |(slash, _)| slash + 1);
     format!("{}:{}", &file[start..], record.line().unwrap_or_default())
 }
 
-/// Each with a comma before it.
+/// A record's fields as JSON members, each preceded by a comma.
 struct Fields(String);
 
 impl Fields {

@@ -8,13 +8,13 @@ use log::LevelFilter;
 /// `--log-level`, `--log-format`, `--log-outputs` and the rotation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// What is written.
+    /// The most verbose level that is logged.
     pub level: LevelFilter,
     /// How a line looks.
     pub format: Format,
     /// Where lines go; never empty.
     pub outputs: Vec<Output>,
-    /// How the one file is kept small, if it is.
+    /// The rotation of the log file, if enabled.
     pub rotation: Option<Rotation>,
 }
 
@@ -42,7 +42,7 @@ impl Output {
     /// Reads a list of outputs.
     ///
     /// # Errors
-    /// `default` is not among others (etcd).
+    /// If `default` is combined with other outputs, as in etcd.
     pub fn parse_list(list: &str) -> Result<Vec<Self>, String> {
         let mut names = Vec::new();
         for name in list.split(',').map(str::trim) {
@@ -72,14 +72,14 @@ impl Output {
     }
 }
 
-/// When a file of logs is put aside, and how long it is kept then.
+/// When a log file is rotated, and how long rotated files are kept.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rotation {
-    /// It grows no larger.
+    /// The size at which the file is rotated.
     pub bytes_max: u64,
-    /// So many are kept; none is all.
+    /// How many rotated files are kept. `None` keeps all.
     pub kept_max: Option<usize>,
-    /// Older ones go; none is never.
+    /// The age at which rotated files are deleted. `None` means no age limit.
     pub age_max: Option<Duration>,
 }
 

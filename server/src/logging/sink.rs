@@ -1,4 +1,4 @@
-//! One place that lines go to: a stream, or a file that may be put aside when it has grown.
+//! A log output: a standard stream, or a file with optional rotation.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -15,7 +15,7 @@ pub(super) enum Sink {
     File(LogFile),
 }
 
-/// A file that grows, with those that were put aside before it beside it.
+/// A log file. Its rotated files are in the same directory.
 pub(super) struct LogFile {
     path: PathBuf,
     file: File,
@@ -24,7 +24,7 @@ pub(super) struct LogFile {
 }
 
 impl Sink {
-    /// Opens it. The error is the operator's to read.
+    /// Opens the output.
     pub(super) fn open(output: &Output, rotation: Option<&Rotation>) -> Result<Self, String> {
         match output {
             Output::Stderr => Ok(Self::Stderr),
@@ -35,7 +35,7 @@ impl Sink {
         }
     }
 
-    /// Writes a line. Nobody is left to tell when that fails.
+    /// Writes a line. Errors are ignored, because there is nowhere to report them.
     pub(super) fn write(&mut self, line: &[u8]) {
         let _gone = match self {
             Self::Stderr => io::stderr().lock().write_all(line),
@@ -97,8 +97,8 @@ impl LogFile {
         Ok(())
     }
 
-    /// Gives the file a name with the time in it, and begins a new one. If the name cannot be
-    /// given, the file grows on.
+    /// Rotates the file: renames it with a timestamp, and starts a new one. If the rename fails, the file
+    /// keeps growing.
     fn put_aside(&mut self, now: SystemTime) -> io::Result<()> {
         let (stem, extension) = self.name();
         let time = humantime::format_rfc3339_millis(now).to_string();
@@ -113,7 +113,7 @@ impl LogFile {
         self.remove_old(now)
     }
 
-    /// What stands before and behind the time in the names of files that were put aside.
+    /// The stem and the extension, which surround the timestamp in a rotated file's name.
     fn name(&self) -> (String, String) {
         let part = |part: Option<&std::ffi::OsStr>| {
             part.unwrap_or_default().to_string_lossy().into_owned()
@@ -142,7 +142,7 @@ impl LogFile {
         Ok(())
     }
 
-    /// The files that were put aside.
+    /// The rotated files.
     fn aside(&self) -> io::Result<Vec<PathBuf>> {
         let (stem, extension) = self.name();
         let directory = self.path.parent().filter(|parent| !parent.as_os_str().is_empty());
@@ -170,7 +170,7 @@ fn is_time(text: &str) -> bool {
         })
 }
 
-/// Files that are put aside are made as etcd makes them: for their owner alone, and their folder as well.
+/// Opens a log file for appending. With rotation, as in etcd, its mode is 0600 and its directory is created.
 fn append_to(path: &Path, is_rotated: bool) -> io::Result<File> {
     if let Some(folder) =
         path.parent().filter(|folder| is_rotated && !folder.as_os_str().is_empty())

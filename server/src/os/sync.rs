@@ -9,7 +9,7 @@ use rustix::io::Errno;
 /// [`File::sync_all`], on any file system.
 ///
 /// # Errors
-/// The operating system's.
+/// If the sync fails.
 pub fn sync_all(file: &File) -> io::Result<()> {
     or_fsync(file, file.sync_all(), cfg!(target_vendor = "apple"))
 }
@@ -17,7 +17,7 @@ pub fn sync_all(file: &File) -> io::Result<()> {
 /// [`File::sync_data`], on any file system.
 ///
 /// # Errors
-/// The operating system's.
+/// If the sync fails.
 pub fn sync_data(file: &File) -> io::Result<()> {
     or_fsync(file, file.sync_data(), cfg!(target_vendor = "apple"))
 }

@@ -1,4 +1,4 @@
-//! The data directory of a proxy: `proxy/cluster`, in etcd's format, which either may take over.
+//! A proxy's data directory. `proxy/cluster` has etcd's format, so both etcd and Quorra can use it.
 
 use std::fmt;
 use std::fs;
@@ -12,9 +12,9 @@ use crate::data_dir::{self, Access, DataDirError, Lock};
 /// Why a proxy cannot use a data directory.
 #[derive(Debug)]
 pub enum DirectoryError {
-    /// As for a member's.
+    /// The directory cannot be created, locked or read.
     DataDir(DataDirError),
-    /// The list holds something else.
+    /// The saved list of peer URLs is malformed.
     List(PathBuf),
 }
 
@@ -51,7 +51,7 @@ impl Directory {
     /// The peer URLs that an earlier proxy has kept below this data directory. Changes nothing.
     ///
     /// # Errors
-    /// A list that cannot be read, which is no reason to fall back to flags in silence.
+    /// If the list exists but is unreadable or malformed. The proxy must not silently fall back to its flags.
     pub fn kept(root: &Path) -> Result<Option<Vec<String>>, DirectoryError> {
         let path = root.join("proxy/cluster");
         match fs::read(&path) {
@@ -75,10 +75,10 @@ impl Directory {
         Ok(Self { folder, _lock: lock })
     }
 
-    /// Keeps these peer URLs in place of the ones before.
+    /// Atomically replaces the saved peer URLs.
     ///
     /// # Errors
-    /// The operating system's; the list before is still there then.
+    /// If a write, rename or sync fails. The file then holds either the old or the new list.
     pub fn keep(&self, peer_urls: &[String]) -> io::Result<()> {
         let text = serde_json::json!({ "PeerURLs": peer_urls }).to_string();
         let new = self.folder.join("cluster.bak");

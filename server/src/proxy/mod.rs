@@ -1,8 +1,7 @@
 //! The v2 proxy in production: what [`quorra_net::proxy::Proxy`] needs of an operating system.
 //!
-//! A proxy keeps one thing, the peer URLs of its cluster, in `<data-dir>/proxy/cluster`: whoever
-//! finds them there goes by them, whatever the flags say, because members may have come and gone
-//! since the flags were written.
+//! A proxy persists only its cluster's peer URLs, in `<data-dir>/proxy/cluster`. They override the flags,
+//! because the membership may have changed since the flags were written.
 
 mod directory;
 
@@ -20,11 +19,10 @@ use crate::reactor::{Ended, Network, Reactor, Waiter};
 use crate::signals::Early;
 use crate::{descriptors, urls};
 
-/// Runs a proxy to its end. `peer_urls` tells whom to ask first, and is only called when the data
-/// directory does not know.
+/// Runs a proxy until it stops. `peer_urls` supplies the initial peers, and is called only if none are saved.
 ///
 /// # Errors
-/// In words for the operator; nothing was started then.
+/// If the proxy cannot start.
 pub fn run(
     config: &Config,
     signals: &Early,
@@ -77,7 +75,7 @@ fn options(config: &Config, descriptor_limit: u64, seed: u64) -> Options {
     }
 }
 
-/// A proxy whose news are kept for its next start.
+/// A proxy that saves changes of the peer URLs for its next start.
 struct Keeper {
     proxy: Proxy,
     directory: Directory,

@@ -16,7 +16,7 @@ use crate::os::{self, Room};
 
 /// Recovery allocates a few megabytes in this time.
 const INTERVAL: Duration = Duration::from_millis(5);
-/// The guard acts this long before the end: a sixteenth of the memory, and at most this much.
+/// The guard exits when the remaining memory falls to a sixteenth of the total, capped at this size.
 const MARGIN_BYTES_MAX: u64 = 128 << 20;
 
 /// Watches until it is dropped.

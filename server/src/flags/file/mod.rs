@@ -1,9 +1,9 @@
 //! `--config-file`: the flags of a member in etcd's YAML (or JSON, which is YAML as well).
 //!
-//! A key is a flag's name; sections (TLS, sockets, discovery) say the same with shorter keys. A list
-//! stands for its entries joined by commas, nothing at all for the default, and a bare number
-//! where a duration belongs for nanoseconds, as Go reads them. What etcd skips in silence, such as
-//! an unknown or repeated key, causes a warning. Every error and warning names its line.
+//! A top-level key is a flag's name, and the TLS, socket and discovery sections use shorter keys. A list is
+//! joined with commas, a null means the default, and a bare number for a duration means nanoseconds, as in
+//! Go. Anything that etcd silently ignores, such as an unknown or repeated key, causes a warning. Every error
+//! and warning names its line.
 
 pub(super) mod keys;
 mod yaml;
@@ -20,7 +20,7 @@ use yaml::{Entry, Node};
 /// A larger file is not a configuration.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Reads the file at `path`. The error is the operator's to read.
+/// Reads the config file at `path`.
 pub(super) fn read(path: &str, warnings: &mut Vec<String>) -> Result<Given, String> {
     let mut bytes = Vec::new();
     File::open(path)

@@ -1,4 +1,4 @@
-//! Every flag that etcd knows, with what becomes of it here.
+//! The table of all flags, including every etcd flag, and how each is supported.
 //!
 //! A flag that does nothing here is never silently dropped: [`Support::Refused`] ones refuse to
 //! start with anything but their default, [`Support::Moot`] ones warn.
@@ -37,10 +37,10 @@ pub(super) enum Kind {
     Ignored,
 }
 
-/// What becomes of a flag.
+/// How Quorra supports a flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Support {
-    /// It works, and stands under this heading of the help.
+    /// The flag works, and is listed under this heading in the help.
     Works(&'static str),
     /// Only the default is accepted; the flag's text tells why.
     Refused,
@@ -57,7 +57,7 @@ pub(super) struct Flag {
     pub(super) kind: Kind,
     pub(super) default: &'static str,
     pub(super) support: Support,
-    /// For the help where the flag works, else the reason why it does not.
+    /// The help text of a working flag, or the reason why the flag is unsupported.
     pub(super) text: &'static str,
 }
 
@@ -175,7 +175,7 @@ impl Kind {
     }
 }
 
-/// Whether an origin is one, or `*`. etcd wants a port, which browsers leave out where they can.
+/// Validates a CORS origin or `*`. Unlike in etcd, the port is optional, because browsers omit default ports.
 fn origin(text: &str) -> Result<(), String> {
     let lower = text.to_ascii_lowercase();
     let rest = lower.strip_prefix("http://").or_else(|| lower.strip_prefix("https://"));

@@ -74,9 +74,11 @@ fn field_bytes(text: &str, name: &str) -> Option<u64> {
     Some(kilobytes * 1024)
 }
 
-/// The least that any control group around this process allows, by `/proc/self/cgroup`: one line for
-/// version 2 (`0::/path`), or one for each controller of version 1 (`9:memory:/path`). In a container
-/// the path may be the host's; then the mounted root is the container's own group.
+/// The lowest memory limit of this process's cgroup and its ancestors.
+///
+/// `groups` is `/proc/self/cgroup`: one line for cgroup v2 (`0::/path`), or one per controller for v1
+/// (`9:memory:/path`). In a container the path may be the host's, and the mounted root is then the
+/// container's own cgroup.
 fn group_bytes(groups: &str, root: &Path) -> Option<u64> {
     // Above `memory.high` the process is throttled until it is of no use.
     least_limit(groups, root, &["memory.max", "memory.high"], V1_MEMORY)

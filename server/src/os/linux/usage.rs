@@ -6,9 +6,9 @@ use std::time::Duration;
 use quorra_core::time::WallTime;
 use quorra_net::host::Measured;
 
-/// In which `/proc/self/stat` counts time: fixed for programs, whatever the kernel's own is.
+/// `USER_HZ`, the time unit of `/proc/self/stat`. It is independent of the kernel's tick rate.
 const TICKS_PER_SECOND: u64 = 100;
-/// What a page has: `/proc/self/statm` counts memory in them.
+/// The page size, which is the unit of `/proc/self/statm`.
 pub(super) fn page_bytes() -> u64 {
     rustix::param::page_size() as u64
 }
