@@ -1,4 +1,4 @@
-//! Brings a data directory into today's layout before a member starts on it.
+//! Brings a data directory into the current layout before a member starts on it.
 
 use crate::data_dir::{Contents, DataDir, install};
 use crate::etcd;

@@ -11,7 +11,7 @@ use super::{ClientError, HttpResponse, Limits};
 /// The largest body that is taken.
 const BODY_BYTES_MAX: usize = 64 << 20;
 
-/// A stream on which an answer is due.
+/// A stream on which a response is due.
 pub(super) struct Incoming<'a> {
     stream: &'a mut Stream,
     wire: Connection,

@@ -110,7 +110,7 @@ impl Limits {
     }
 }
 
-/// Asks for a path and waits for the whole answer.
+/// Asks for a path and waits for the whole response.
 pub fn get(url: &Url, path: &str, timeout: Duration) -> Result<HttpResponse, ClientError> {
     exchange(url, &Request { method: "GET", path, content_type: "", body: b"" }, timeout)
 }
@@ -233,7 +233,7 @@ impl Client {
         self.tls = Some(tls);
     }
 
-    /// Sends a request and waits for the whole answer.
+    /// Sends a request and waits for the whole response.
     pub fn exchange(
         &mut self,
         url: &Url,

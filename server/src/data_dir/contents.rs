@@ -15,7 +15,7 @@ use super::paths::{INCARNATION, Paths, checkpoint, has_etcd_segments, has_segmen
 pub enum Contents {
     /// Nothing that a member could lose.
     Empty,
-    /// A member in today's layout.
+    /// A member in the current layout.
     Member,
     /// A member of version 0.1.0, with its files in the data directory itself. etcd's `member/` may
     /// be beside them.
@@ -85,7 +85,7 @@ pub(super) fn own_files(paths: &Paths) -> Result<Vec<PathBuf>, DataDirError> {
 pub(super) fn is_flat(root: &Path, is_beside_etcd: bool) -> Result<bool, DataDirError> {
     let flat = Paths::flat(root);
     let small = [flat.of(File::Origin), flat.of(File::Mark), root.join(INCARNATION)];
-    // A directory with an `owner` file is in use by today's layout, as with `--wal-dir DATA/wal`.
+    // A directory with an `owner` file is in use by the current layout, as with `--wal-dir DATA/wal`.
     let has_wal = has_segments(&flat.wal)? && layout::owner(&flat.wal).is_none();
     // A checkpoint alone beside etcd's files is a takeover that 0.1.0 did not complete.
     let has_checkpoint = names(&flat.snap())?.iter().any(|name| checkpoint(name).is_some())

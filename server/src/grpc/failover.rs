@@ -119,7 +119,7 @@ struct Contact {
     confirmed: Mutex<Option<(usize, Instant)>>,
     /// See [`Failover::stop_reconnecting`].
     is_final: AtomicBool,
-    /// Why the last endpoint gave no answer.
+    /// Why the last endpoint gave no response.
     reason: Mutex<String>,
 }
 
@@ -241,7 +241,7 @@ impl Failover {
         self.settings.command_timeout
     }
 
-    /// Calls a method at whichever endpoint answers, within the command's time.
+    /// Calls a method at whichever endpoint answers, within the command timeout.
     pub fn call<A: Message + Default>(
         &self,
         method: &str,

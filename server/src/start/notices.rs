@@ -109,7 +109,8 @@ pub(super) fn unused_etcd_directory(config: &Config) -> Option<String> {
 /// A member that is restarted after a typo in its initial flags was corrected would never get a leader.
 fn warn_of_ignored_correction(config: &Config, replica: &Replica) {
     let (raft, cluster) = (replica.raft(), replica.status().cluster);
-    // A leader's entries have later terms than the founders', and a restored state is a base.
+    // Entries from a leader have a later term than the bootstrap entries, and a restored log has a nonzero
+    // base.
     let is_unused = raft.last().term == Bootstrap::FOUNDED_BEHIND.term && raft.base().index.0 == 0;
     if is_unused
         && !config.force_new_cluster

@@ -18,7 +18,7 @@ pub(crate) fn replica_options(
 ) -> replica::Options {
     replica::Options {
         raft: raft::Options {
-            // Recovery prefers what the log says.
+            // If the WAL has a member ID, recovery uses that one.
             id: first.map(|first| first.member).unwrap_or_default(),
             election_timeout: config.election_timeout,
             heartbeat_interval: config.heartbeat_interval,
@@ -53,7 +53,7 @@ pub(crate) fn replica_options(
     }
 }
 
-/// What descriptors are left for connections: handshakes, of clients and of members, have theirs.
+/// The connection limit, after reserving file descriptors for client and peer TLS handshakes.
 pub(super) fn connections_max(config: &Config, descriptor_limit: u64) -> usize {
     let urls = config.listen_client_urls.iter().chain(&config.listen_http_urls);
     let mut urls = urls.chain(&config.listen_peer_urls);

@@ -44,7 +44,7 @@ impl<E: Into<StartError>> From<E> for NoMember {
     }
 }
 
-/// The process, until it has a member.
+/// The state of startup, until the member is running.
 pub(super) struct Starter<'a> {
     config: &'a Config,
     tls: &'a MemberTls,
@@ -90,7 +90,8 @@ impl<'a> Starter<'a> {
         }
     }
 
-    /// Listens at every URL; peers' first, because their port tells most about a second start.
+    /// Opens all listeners. Peer ports come first, because a conflict there best reveals a member started
+    /// twice.
     pub(super) fn listen(&mut self) -> Result<(), String> {
         let kinds = match self.config.listen_http_urls.is_empty() {
             _ if !self.listeners.is_empty() => return Ok(()),

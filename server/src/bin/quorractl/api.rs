@@ -1,6 +1,6 @@
-//! Which of etcd's two APIs a command line speaks: v3, unless it says otherwise.
+//! Selects the v2 or v3 API for a command line. The default is v3.
 //!
-//! Each has keys of its own. Who looks for a key in one of them, and it is in the other, is told.
+//! The two APIs have separate keyspaces, so a user gets a hint if a missing key exists in the other one.
 
 use std::time::Duration;
 
@@ -13,15 +13,15 @@ use crate::endpoints::Endpoint;
 use crate::flags::Flags;
 use crate::{connect, go};
 
-/// How long it may take to look into the other API.
+/// The timeout of a lookup in the other API.
 const GLANCE: Duration = Duration::from_millis(500);
 
 /// An API version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Api {
-    /// `/v2/keys` and what stands beside it.
+    /// The HTTP API under `/v2/`.
     V2,
-    /// The gateway below `/v3/`.
+    /// The gRPC API, and its gateway under `/v3/`.
     V3,
 }
 
@@ -35,8 +35,8 @@ impl Api {
         }
     }
 
-    /// The API for the verbs that both have: the command line's, the environment's, or 3 as in
-    /// etcdctl 3.4. Read before the rest of the command line, whose verbs depend on it.
+    /// Selects the API from `--api`, then the environment, and defaults to v3 as etcdctl 3.4 does. This runs
+    /// before parsing, because the available subcommands depend on it.
     pub(crate) fn of(arguments: &[String], environment: Option<&str>) -> Result<Self, String> {
         let mut arguments = arguments.iter().take_while(|argument| *argument != "--");
         let flag = arguments.find_map(|argument| argument.strip_prefix("--api"));
@@ -48,7 +48,7 @@ impl Api {
         text.map_or(Ok(Self::V3), Self::parse)
     }
 
-    /// Says on stderr where a key is that this API does not have, if it is one of the other's.
+    /// Prints a hint to stderr if a key that is missing in this API exists in the other.
     pub(crate) fn hint(self, key: &str, endpoint: &Endpoint, flags: &Flags<'_>) {
         let quoted = go::quote(key.as_bytes());
         match self {
@@ -104,7 +104,7 @@ fn holds_v3(key: &str, endpoint: &Endpoint, flags: &Flags<'_>) -> Option<bool> {
     Some(found["count"] == "1")
 }
 
-/// What an endpoint answers at once; whatever stands in the way is no matter.
+/// Sends a best-effort request with a short timeout. Any failure yields `None`.
 fn glance(
     method: &str,
     path: &str,

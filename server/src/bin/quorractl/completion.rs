@@ -8,7 +8,7 @@ use clap_complete::Shell;
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, verb};
 
-/// The verb.
+/// Declares the subcommand.
 pub(crate) fn command() -> Command {
     let about = "Print a completion script for bash, zsh, fish or powershell.";
     verb("completion", about, "SHELL").after_help(
@@ -17,7 +17,7 @@ pub(crate) fn command() -> Command {
     )
 }
 
-/// Performs it for this command line.
+/// Prints the completion script for `command`.
 pub(crate) fn run(flags: &Flags<'_>, mut command: Command, out: &mut dyn Write) -> Outcome {
     let shell = match flags.arguments().as_slice() {
         ["bash"] => Shell::Bash,

@@ -1,4 +1,4 @@
-//! What both APIs need before they ask: a client with its certificates, and endpoints by name.
+//! Connection setup for both APIs: TLS settings and SRV discovery.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,8 +13,8 @@ use quorra::urls::Url;
 use crate::endpoints::Endpoint;
 use crate::flags::Flags;
 
-/// A client that trusts and shows what the flags name; `server_name` is whom every server must be,
-/// if not whom its URL names.
+/// An HTTP client with the TLS settings from the flags. `server_name` overrides the host name that server
+/// certificates must match.
 pub(crate) fn client(
     flags: &Flags<'_>,
     connect_timeout: Duration,
@@ -27,7 +27,7 @@ pub(crate) fn client(
     Ok(client)
 }
 
-/// Whom to trust and what to show, if flags or environment say anything about it.
+/// The CAs and client certificate, if the flags or the environment configure TLS.
 pub(crate) fn tls(
     flags: &Flags<'_>,
     server_name: Option<String>,
@@ -48,7 +48,7 @@ pub(crate) fn tls(
     tls.map(Some)
 }
 
-/// A file that a flag names, or its variable under the name of either etcdctl.
+/// The path from a flag, or from its v3 or v2 environment variable.
 pub(crate) fn file(flags: &Flags<'_>, flag: &str, variable: &str) -> Option<PathBuf> {
     flags.text_or(flag, &[&flag.to_ascii_uppercase(), variable]).map(PathBuf::from)
 }
@@ -69,9 +69,9 @@ fn has_certificates(flags: &Flags<'_>) -> bool {
 /// What a domain's SRV records say.
 #[derive(Debug, Default)]
 pub(crate) struct Discovered {
-    /// Where to ask; empty if no domain was given, or none of its endpoints may be used.
+    /// The usable endpoints. Empty if no domain was given.
     pub(crate) endpoints: Vec<Endpoint>,
-    /// The name that servers must have: the domain's, unless what it says is taken on trust.
+    /// The name that server certificates must match: the domain, unless discovery is insecure.
     pub(crate) server_name: Option<String>,
 }
 

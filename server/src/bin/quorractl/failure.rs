@@ -1,11 +1,11 @@
-//! Why a verb failed: a text for stderr, and the exit code that etcdctl has for it.
+//! Why a subcommand failed: a text for stderr, and the exit code that etcdctl has for it.
 
 use std::io;
 
-/// What a verb comes to; what it found was printed on the way.
+/// The result of a subcommand, which prints its own output.
 pub(crate) type Outcome = Result<(), Failure>;
 
-/// Why a verb failed.
+/// Why a subcommand failed.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
     /// The process's exit code.
@@ -20,13 +20,13 @@ impl Failure {
         Self { code, message: format!("{}\n", message.as_ref()) }
     }
 
-    /// What can be wrong with flags and arguments before anything is asked.
+    /// An error in the flags or arguments.
     pub(crate) fn usage(message: impl AsRef<str>) -> Self {
         Self::new(1, format!("Error: {}", message.as_ref()))
     }
 }
 
-/// Output that nobody reads any more (`quorractl ls | head`) ends the program without a word.
+/// A broken pipe, as in `quorractl ls | head`, exits without a message.
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         let message = match error.kind() {

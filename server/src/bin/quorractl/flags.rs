@@ -1,6 +1,6 @@
-//! The flags that every verb takes, under the names of both etcdctls, and their environment.
+//! Flag helpers and the global flags, with their v2 and v3 etcdctl names and environment variables.
 //!
-//! A flag goes before its variable. Names may have one dash or two, as Go allows.
+//! A flag overrides its variable. As in Go, a flag may have one dash or two.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -11,7 +11,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 
 use crate::{go, help};
 
-/// Why a value is refused that is to be a number.
+/// The error for an invalid number.
 pub(crate) const NOT_A_NUMBER: &str = "not a number";
 
 /// A flag with a value. Whatever follows it is its value, as in Go.
@@ -20,7 +20,7 @@ pub(crate) fn valued(name: &'static str, help: &'static str) -> Arg {
     argument.value_name("VALUE").help(help)
 }
 
-/// A flag that holds or not: `--flag`, `--flag=true`, `--flag=false`.
+/// A boolean flag: `--flag`, `--flag=true` or `--flag=false`.
 pub(crate) fn boolean(name: &'static str, help: &'static str) -> Arg {
     Arg::new(name)
         .long(name)
@@ -92,8 +92,8 @@ fn duration(name: &'static str, help: &'static str) -> Arg {
     valued(name, help).value_name("DURATION").value_parser(go::parse_duration)
 }
 
-/// A verb that takes any arguments: it says itself what is wrong with them, in etcdctl's words.
-/// `path` is its name behind that of the verb above it, if there is one.
+/// Declares a subcommand that accepts any arguments, so that it can validate them itself with etcdctl's
+/// messages. `path` is its full name, such as `member list`.
 pub(crate) fn verb(path: &'static str, about: &'static str, usage: &'static str) -> Command {
     let name = path.rsplit(' ').next().unwrap_or(path);
     let usage = format!("quorractl {path} [OPTIONS] {usage}");
@@ -103,13 +103,13 @@ pub(crate) fn verb(path: &'static str, about: &'static str, usage: &'static str)
         .arg(Arg::new("arguments").num_args(0..).hide(true))
 }
 
-/// A verb whose arguments are keys and values, which need not be text: see [`Flags::byte_arguments`].
+/// A subcommand whose arguments are keys and values, which need not be text: see [`Flags::byte_arguments`].
 pub(crate) fn byte_verb(path: &'static str, about: &'static str, usage: &'static str) -> Command {
     let any = clap::value_parser!(OsString);
     verb(path, about, usage).mut_arg("arguments", |arguments| arguments.value_parser(any))
 }
 
-/// The flags of every verb.
+/// The flags of every subcommand.
 pub(crate) fn global() -> Vec<Arg> {
     let text = valued;
     let arguments = vec![
@@ -251,7 +251,7 @@ pub(crate) fn global() -> Vec<Arg> {
     arguments.into_iter().map(global).collect()
 }
 
-/// Go's spelling to clap's: a known name behind a single dash gets its second one.
+/// Rewrites Go's `-flag` as `--flag` for clap, if the flag is known.
 pub(crate) fn normalise(arguments: Vec<String>, command: &Command) -> Vec<String> {
     let mut literal = false;
     let double = |argument: String| {
@@ -283,7 +283,7 @@ pub(crate) struct Flags<'a> {
 }
 
 impl<'a> Flags<'a> {
-    /// The flags of a verb; `matches` are the verb's own.
+    /// The flags of a subcommand; `matches` are the subcommand's own.
     pub(crate) fn new(matches: &'a ArgMatches, environment: &'a BTreeMap<String, String>) -> Self {
         Self { matches, environment }
     }
@@ -302,7 +302,7 @@ impl<'a> Flags<'a> {
         values.into_iter().flatten().map(String::as_str).collect()
     }
 
-    /// The same of a [`byte_verb`], whose arguments are read in this way alone.
+    /// The positional arguments of a [`byte_verb`]. They must not be read with `arguments`.
     pub(crate) fn byte_arguments(&self) -> Vec<&'a [u8]> {
         self.matches.get_raw("arguments").into_iter().flatten().map(OsStr::as_bytes).collect()
     }
@@ -322,7 +322,7 @@ impl<'a> Flags<'a> {
         self.matches.try_get_one::<String>(name).ok()?.map(String::as_str)
     }
 
-    /// All values of a flag that can stand more than once.
+    /// All values of a repeatable flag.
     pub(crate) fn texts(&self, name: &str) -> Vec<&'a str> {
         let values = self.matches.get_many::<String>(name);
         values.into_iter().flatten().map(String::as_str).collect()
@@ -393,14 +393,14 @@ impl<'a> Flags<'a> {
         self.variable(&variable).map_or(Ok(0), |text| text.parse().map_err(wrong))
     }
 
-    /// `ETCDCTL_` and that name, unless it is empty.
+    /// The value of the variable `ETCDCTL_{name}`, unless it is empty.
     pub(crate) fn variable(&self, name: &str) -> Option<&'a str> {
         let value = self.environment.get(&format!("ETCDCTL_{name}"));
         value.map(String::as_str).filter(|text| !text.is_empty())
     }
 }
 
-/// A flag that can stand more than once.
+/// A repeatable flag.
 pub(crate) fn repeated(name: &'static str, help: &'static str) -> Arg {
     valued(name, help).action(ArgAction::Append)
 }

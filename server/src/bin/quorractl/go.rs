@@ -1,5 +1,5 @@
-//! How Go's standard library writes and reads what etcdctl prints and takes: scripts that read
-//! etcdctl's output keep working only if every quote and escape is the same.
+//! Formatting and parsing that match Go's standard library. Scripts that read etcdctl's output depend on
+//! identical quoting and escaping.
 
 use std::io;
 use std::num::{IntErrorKind, ParseIntError};
@@ -68,7 +68,7 @@ pub(crate) fn quote(bytes: &[u8]) -> String {
     quoted
 }
 
-/// A stranger's text for a terminal: what would act there, or cannot be seen, as an escape.
+/// Escapes control and invisible characters, so that untrusted text is safe to print to a terminal.
 pub(crate) fn visible(text: &str) -> String {
     let mut shown = String::new();
     for character in text.chars() {
@@ -99,13 +99,13 @@ fn quote_character(character: char, quoted: &mut String) {
     }
 }
 
-/// As Go's `strconv.IsPrint`: what can be seen, marks above letters as well.
+/// Like Go's `strconv.IsPrint`: true for visible characters, including combining marks.
 fn is_printable(character: char) -> bool {
-    // The first character of a text is escaped if it is a mark.
+    // `escape_debug` escapes a combining mark at the start of a string, so put a letter before it.
     character.is_ascii_graphic() || format!("x{character}").escape_debug().nth(1) == Some(character)
 }
 
-/// Reads a quoted string as `%q` does when it scans; what stands behind it is left over.
+/// Parses a quoted string as Go's `%q` scans it. Also returns the remaining text.
 pub(crate) fn unquote(text: &str) -> Option<(Vec<u8>, &str)> {
     if let Some(raw) = text.strip_prefix('`') {
         let (inside, rest) = raw.split_once('`')?;
@@ -125,7 +125,7 @@ pub(crate) fn unquote(text: &str) -> Option<(Vec<u8>, &str)> {
     }
 }
 
-/// Reads an escape behind its backslash.
+/// Decodes the escape sequence that follows a backslash.
 fn unescape<'a>(text: &'a str, bytes: &mut Vec<u8>) -> Option<&'a str> {
     let kind = text.chars().next()?;
     let rest = &text[kind.len_utf8()..];

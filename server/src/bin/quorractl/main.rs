@@ -1,8 +1,7 @@
-//! `quorractl`: etcdctl's verbs of both APIs against a running cluster.
+//! `quorractl`: etcdctl's subcommands of both APIs against a running cluster.
 //!
-//! Output and exit codes are etcdctl's, so that scripts keep working: those of 3.7 for the v3 API,
-//! those of 3.4 for v2, which later ones do not have. `--api` or `ETCDCTL_API` chooses; without
-//! them all is v3.
+//! Output and exit codes match etcdctl's, so that scripts keep working: etcdctl 3.7 for the v3 API, and 3.4
+//! for v2. `--api` or `ETCDCTL_API` selects the API, and the default is v3.
 
 mod api;
 mod bulk_txn;
@@ -40,7 +39,7 @@ use failure::{Failure, Outcome};
 use flags::Flags;
 use order::ETCDCTL_GROUPS;
 
-/// etcdctl's exit code for a v2 verb that there is not.
+/// etcdctl's exit code for an unknown v2 subcommand.
 const NO_HELP: u8 = 3;
 /// The subcommands that Quorra adds to `member`.
 const OWN_MEMBER_SUBCOMMANDS: [&str; 2] = ["replace", "retire"];
@@ -86,7 +85,7 @@ fn run(
     let api = Api::of(&arguments, variable).map_err(|reason| Failure::new(1, reason))?;
     let command = help::arranged(command(api), api);
     let arguments = flags::normalise(arguments, &command);
-    // What is no text goes on as it was given: keys and values may be any bytes.
+    // Arguments that are not UTF-8 pass through unchanged, because keys and values may be any bytes.
     let exact = |(text, given): (String, OsString)| match given.to_str() {
         Some(_) => text.into(),
         None => given,
@@ -140,7 +139,8 @@ fn etcdctl_prints_help(path: &[&str], error: &clap::Error) -> bool {
     ETCDCTL_GROUPS.contains(group) && !is_own
 }
 
-/// Why a command line is refused. What etcdctl has no verb for, its v2 has no help for either.
+/// Converts a parse error into etcdctl's message and exit code. In v2, an unknown subcommand exits with
+/// `NO_HELP`.
 fn refusal(api: Api, path: &[&str], error: &clap::Error) -> Failure {
     let Some(ContextValue::String(verb)) = error.get(ContextKind::InvalidSubcommand) else {
         let message = match api {
@@ -171,7 +171,7 @@ fn refusal(api: Api, path: &[&str], error: &clap::Error) -> Failure {
     }
 }
 
-/// What is wrong with a flag, in etcdctl's words; none if it has no words for it.
+/// etcdctl's message for a flag error, if it has an equivalent.
 fn flag_refusal(error: &clap::Error) -> Option<String> {
     let text = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => Some(text.as_str()),
@@ -195,15 +195,14 @@ fn flag_refusal(error: &clap::Error) -> Option<String> {
     })
 }
 
-/// The help for a verb that stands for those below it; none for one that does something itself.
+/// The help of a subcommand group. `None` if `path` is not a group.
 fn group_help(mut command: Command, path: &[&str]) -> Option<StyledStr> {
     command.build();
     let verb = path.iter().try_fold(&mut command, |above, name| above.find_subcommand_mut(name))?;
     verb.has_subcommands().then(|| verb.render_help())
 }
 
-/// Finds the verb and performs it. One that needs another below it, and has none, gets help, as in
-/// etcdctl.
+/// Runs the selected subcommand. As in etcdctl, a group without a subcommand prints its help.
 fn perform(
     api: Api,
     matches: &ArgMatches,
@@ -238,7 +237,7 @@ fn perform(
     }
 }
 
-/// The command line: the verbs of one API.
+/// The command line: the subcommands of one API.
 fn command(api: Api) -> Command {
     let mut verbs = match api {
         Api::V2 => v2::commands(),
@@ -251,7 +250,7 @@ fn command(api: Api) -> Command {
         .version(quorra_net::version::with_commit(quorra::COMMIT))
         .about("quorractl is a command-line client for Quorra and etcd clusters.")
         .args_override_self(true)
-        // The beginning of a verb is enough, as in etcdctl, but only in its v3.
+        // As in etcdctl, v3 subcommands may be abbreviated.
         .infer_subcommands(api == Api::V3)
         .arg(
             Arg::new("man")

@@ -1,4 +1,4 @@
-//! Passwords: behind a colon, or asked for without showing what is typed.
+//! Reads a password from `NAME:PASSWORD`, a flag, a file or a prompt without echo.
 
 use std::io::{self, IsTerminal, Write};
 

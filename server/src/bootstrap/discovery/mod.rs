@@ -160,7 +160,7 @@ impl Joining {
         let mut tried = false;
         let created = loop {
             let outcome = match self.registry.register(&self.id, value) {
-                // An earlier attempt may have got through without an answer.
+                // An earlier attempt may have got through without a response.
                 Err(Fault::Refused { code: NODE_EXISTS, .. }) if tried => {
                     self.registry.member(&self.id).and_then(|entry| match entry.value {
                         Some(registered) if registered == value => Ok(entry.created),

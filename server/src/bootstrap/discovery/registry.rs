@@ -194,7 +194,7 @@ fn read(answer: &HttpResponse) -> Result<Value, Fault> {
     }
 }
 
-/// The node that an answer is about.
+/// The node that a response is about.
 fn answered(answer: &HttpResponse) -> Result<Entry, Fault> {
     let body = read(answer)?;
     let node = body.get("node").and_then(entry);

@@ -1,4 +1,4 @@
-//! `doctor`: how the cluster is, in words, and what to do about it.
+//! `doctor`: reports the cluster's health and suggests fixes.
 
 use std::cmp::Reverse;
 use std::io::Write;
@@ -32,7 +32,7 @@ const MEMBERSHIP_CHANGE_TIME: Duration = Duration::from_secs(1);
 
 const EXPLANATIONS: &str = include_str!("../../../../../docs/reference/findings.md");
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     let data_dir = "Check the data directory of a stopped member instead of a running cluster. \
                     Nothing is written.";
@@ -44,7 +44,7 @@ pub(super) fn command() -> Command {
         .after_help(ABOUT)
 }
 
-/// Performs it.
+/// Runs the subcommand.
 pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let is_json = wants_json(flags)?;
     let told = match (flags.arguments().as_slice(), flags.text("data-dir")) {
@@ -190,8 +190,8 @@ fn plain(markdown: &str) -> String {
     (text + rest).replace("**", "")
 }
 
-/// One report of all. A member that is cut off sees no leader though there is one: so the best view
-/// counts for the cluster, and each member adds what it knows of itself.
+/// Merges the members' reports. A partitioned member sees no leader even if there is one, so the healthiest
+/// report describes the cluster, and each member adds its findings about itself.
 fn merge(Answers { told, silent, .. }: &Answers) -> Value {
     let views = told.iter().map(|(_, told)| told);
     let mut best = views.min_by_key(|told| severity(told)).cloned().unwrap_or_default();

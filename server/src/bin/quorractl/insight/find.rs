@@ -10,7 +10,7 @@ use super::{only, wants_json};
 use crate::failure::Outcome;
 use crate::flags::{Flags, boolean, valued, verb};
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     let prefix = "Search only the keys with this prefix [default: all keys].";
     verb("find", "List the keys that contain a text.", "TEXT")
@@ -19,7 +19,7 @@ pub(super) fn command() -> Command {
         .after_help("TEXT is matched literally, is case-sensitive, and has at most 1,024 bytes.")
 }
 
-/// Performs it. Each call looks at a slice of the keys, as they are then.
+/// Runs the subcommand. Each request scans one slice of the keys, at the then current revision.
 pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let mut asked = json!({
         "text": encoded(only(flags, "one text to search for")?.as_bytes()),

@@ -1,4 +1,4 @@
-//! `history`: what a key was, when, and who made it so.
+//! `history`: the versions of a key, with the time and author of each.
 
 use std::io::Write;
 
@@ -14,7 +14,7 @@ use crate::go;
 
 const VERSIONS: i64 = 20;
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     let limit = "Maximum number of versions to list, newest first [default: 20].";
     verb("history", "List the versions of a key, with the time and author of each.", "KEY")
@@ -25,7 +25,7 @@ pub(super) fn command() -> Command {
         )
 }
 
-/// Performs it.
+/// Runs the subcommand.
 pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let key = only(flags, "one key")?;
     let is_json = wants_json(flags)?;
@@ -71,7 +71,7 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     Ok(())
 }
 
-/// One answer with as many versions as are asked for: each of a member's is bounded.
+/// Fetches pages until the requested number of versions is reached, and merges them into one response.
 fn all_pages(source: &mut Source, mut asked: Value) -> Result<Value, Failure> {
     let mut versions = Vec::new();
     loop {
@@ -90,7 +90,7 @@ fn all_pages(source: &mut Source, mut asked: Value) -> Result<Value, Failure> {
 
 fn line(version: &Value) -> String {
     let by = match version["by"].as_str() {
-        // Whoever makes a certificate chooses its name: it must not steer the terminal.
+        // The name may come from a certificate and is untrusted, so escape control characters.
         Some(name) => &name.escape_debug().to_string(),
         None if version["by_cluster"] == true => "(lease expiry)",
         None => "-",

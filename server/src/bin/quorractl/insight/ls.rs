@@ -11,7 +11,7 @@ use crate::api;
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, number, valued, verb};
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     let revision = "List the keys as they were at this revision [default: the current revision].";
     let delimiter = "Text that separates the levels of a key, at most 1,024 bytes [default: /].";
@@ -21,7 +21,7 @@ pub(super) fn command() -> Command {
         .after_help("A line that ends with the delimiter is a prefix that has keys below it.")
 }
 
-/// Performs it.
+/// Runs the subcommand.
 pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let prefix = match flags.arguments().as_slice() {
         [] => "",

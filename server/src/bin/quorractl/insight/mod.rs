@@ -1,7 +1,7 @@
-//! Verbs that etcdctl does not have: how the cluster is, what a key was, and how it becomes that again.
+//! Subcommands that etcdctl lacks: cluster diagnostics, key history and undo.
 //!
-//! They ask what the page at `/ui/` asks (`docs/reference/diagnostics-api.md`), of the first
-//! endpoint that answers or, for `doctor` and `top`, of every member.
+//! They use the same API as the dashboard (`docs/reference/diagnostics-api.md`). Most query one endpoint, and
+//! `doctor` and `top` query every member.
 
 mod bundle;
 mod checklist;
@@ -26,22 +26,22 @@ use crate::api::Api;
 use crate::failure::{Failure, Outcome};
 use crate::flags::Flags;
 
-/// Exit codes, beside 0: there is something to mend soon, or now, or nobody answers.
+/// The exit codes for a warning, for a critical finding or an error, and for an unreachable cluster.
 const WARNING: u8 = 1;
 const ERROR: u8 = 2;
 const UNREACHABLE: u8 = 3;
 
-/// How a verb's command line looks, and what performs it.
+/// The functions that declare and run a subcommand.
 type Verb = (fn() -> Command, fn(&Flags<'_>, &mut dyn Write) -> Outcome);
 
-/// Verbs about the cluster, which has both APIs.
+/// Cluster-wide subcommands, which are available with either API.
 const OF_CLUSTER: [Verb; 4] = [
     (bundle::command, bundle::run),
     (doctor::command, doctor::run),
     (top::command, top::run),
     (ui::command, ui::run),
 ];
-/// Verbs about v3's keys.
+/// Subcommands about v3's keys.
 const OF_KEYS: [Verb; 4] = [
     (find::command, find::run),
     (history::command, history::run),
@@ -53,18 +53,18 @@ fn verbs(api: Api) -> impl Iterator<Item = &'static Verb> {
     OF_CLUSTER.iter().chain(OF_KEYS.iter().filter(move |_| api == Api::V3))
 }
 
-/// The verbs that go with an API.
+/// The subcommands that go with an API.
 pub(crate) fn commands(api: Api) -> Vec<Command> {
     verbs(api).map(|(command, _)| command()).collect()
 }
 
-/// Performs a verb, if it is one of these.
+/// Performs a subcommand, if it is one of these.
 pub(crate) fn run(api: Api, verb: &str, flags: &Flags<'_>, out: &mut dyn Write) -> Option<Outcome> {
     let (_, run) = verbs(api).find(|(command, _)| command().get_name() == verb)?;
     Some(run(flags, out))
 }
 
-/// Whether the answer is wanted as it came.
+/// Whether `--write-out` selects JSON.
 pub(crate) fn wants_json(flags: &Flags<'_>) -> Result<bool, Failure> {
     match flags.text_or("write-out", &["WRITE_OUT"]) {
         None | Some("simple" | "table") => Ok(false),
@@ -75,7 +75,7 @@ pub(crate) fn wants_json(flags: &Flags<'_>) -> Result<bool, Failure> {
     }
 }
 
-/// The only argument of a verb.
+/// The only argument of a subcommand.
 fn only<'a>(flags: &Flags<'a>, what: &str) -> Result<&'a str, Failure> {
     match flags.arguments().as_slice() {
         [argument] => Ok(argument),

@@ -1,5 +1,7 @@
-//! The gateway's calls over gRPC, where the name in a certificate is a login. Requests and answers
-//! stay the gateway's JSON, which `-w json` prints; the messages' declarations translate.
+//! Sends gateway-style requests over gRPC, where a certificate's common name authenticates the user.
+//!
+//! Callers still use the gateway's JSON, which `-w json` prints. The message declarations convert it to and
+//! from protobuf.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -125,7 +127,7 @@ impl Rpc {
         };
         let asking = async {
             let mut call = connection.call(method, &self.metadata).await?;
-            // An error here is told again, and better, by the answer.
+            // If sending fails, reading the response returns a more precise error.
             let _over = call.send(&request, true);
             call.only::<R>().await
         };

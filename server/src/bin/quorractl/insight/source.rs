@@ -1,5 +1,7 @@
-//! Where the answers come from: the endpoint that [`policy`] selects. It is asked over gRPC, and by its
-//! gateway where that does not get through: behind a proxy, or on a member of an earlier build.
+//! The client of the diagnostics subcommands.
+//!
+//! It sends requests over gRPC to the endpoint that [`policy`] selects. It falls back to the JSON gateway
+//! where gRPC does not work: behind a proxy, or on a member of an earlier version.
 
 use std::io::Write;
 use std::time::{Duration, Instant};
@@ -30,40 +32,40 @@ const WRITES: [&str; 3] = ["kv/txn", "quorra/limit/set", "quorra/limit/delete"];
 const PROBE: &str = "cluster/member/list";
 const LOGIN_INTERVAL: Duration = Duration::from_secs(30);
 const LOGIN: &str = "auth/authenticate";
-/// What is said of a call for which a password is not enough.
+/// The error for a request that needs a token when only a password is available.
 pub(super) const NO_TOKEN: &str = "this request needs an auth token, which only a cluster with a leader can issue: run quorractl doctor";
 
-/// A cluster that is asked.
+/// A client for one cluster.
 pub(super) struct Source {
     client: Client,
     /// None if only the gateway is asked.
     rpc: Option<Rpc>,
     endpoints: Vec<Endpoint>,
-    /// Who answered last.
+    /// The index of the current endpoint.
     at: usize,
     /// The next read is preceded by a probe, because a member that is cut off would serve stale data.
     needs_probe: bool,
     /// When the endpoint `at` last served a probe or a write.
     confirmed: Option<Instant>,
-    /// The name and password with which an ended token is replaced.
+    /// The user name and password, for replacing an expired token.
     user: Option<(String, String)>,
     password_file: Option<PasswordFile>,
     last_login: Instant,
-    /// The login got no answer: the password goes with each call.
+    /// The login got no response: the password goes with each call.
     pub(super) lacks_token: bool,
 }
 
-/// Why an endpoint gave no answer.
+/// Why a request to one endpoint failed.
 pub(super) enum Miss {
     /// Nothing was sent.
     Unreached(String),
-    /// It was asked, and has not answered in time.
+    /// The request was sent, and timed out.
     Silent(String),
-    /// It may have been asked, and the connection has failed.
+    /// The connection failed, possibly after the request was sent.
     Broken(String),
-    /// It does not know the call.
+    /// The endpoint does not serve this method.
     Unserved,
-    /// In its own words.
+    /// The endpoint returned this error.
     Refused(Status),
 }
 
@@ -90,7 +92,7 @@ pub(super) struct CallFailure {
 }
 
 impl Source {
-    /// As flags and environment say; with a token, if they name a user.
+    /// Creates the client from the flags and the environment, and logs in if they name a user.
     pub(super) fn open(flags: &Flags<'_>, out: &mut dyn Write) -> Result<Self, Failure> {
         let usage = |reason: String| Failure::usage(reason);
         let insecure = flags.bool_or("insecure-discovery", "INSECURE_DISCOVERY").map_err(usage)?;
@@ -121,12 +123,12 @@ impl Source {
         Ok(source)
     }
 
-    /// The same, which asks as a browser would.
+    /// Restricts the client to the JSON gateway.
     pub(super) fn by_gateway(self) -> Self {
         Self { rpc: None, ..self }
     }
 
-    /// Who answered last, and the client that has asked it.
+    /// The HTTP client and the current endpoint.
     pub(super) fn answering(&self) -> (&Client, &Endpoint) {
         (&self.client, &self.endpoints[self.at])
     }
@@ -175,7 +177,8 @@ impl Source {
             // It may be a v2 user, which `top` needs for v2 keys.
             Some(Err(Miss::Refused(status))) if Cause::of(&status) == Cause::AuthDisabled => {}
             Some(Err(miss)) => return Err(self.failure(miss).failure),
-            // Without a leader a member checks the password itself, and tells how the cluster is.
+            // Without a leader there is no token, but a member still serves diagnostics with Basic
+            // authentication.
             None => self.lacks_token = true,
         }
         self.authorize(format!("Basic {}", STANDARD.encode(format!("{name}:{password}"))));
@@ -257,12 +260,12 @@ impl Source {
         Self { at: self.at, ..self.at(self.endpoints.clone()) }
     }
 
-    /// What `/v3/` answers there; its own words, if it refuses.
+    /// Calls the method at `path` under `/v3/`. A rejection keeps the server's message.
     pub(super) fn call(&mut self, path: &str, body: &Value) -> Result<Value, Failure> {
         self.call_within(path, body, ANSWER_TIME)
     }
 
-    /// The same, and each endpoint has so much time.
+    /// Like `call`, with this timeout per endpoint.
     pub(super) fn call_within(
         &mut self,
         path: &str,
@@ -345,7 +348,7 @@ impl Source {
                 if !matches!(again, Err(Miss::Broken(_))) {
                     return again;
                 }
-                // A new connection breaks too: so it looks where only HTTP/1 is spoken.
+                // A new connection failed too, which suggests that the endpoint speaks only HTTP/1.
                 self.ask_gateway(at, path, body, time).inspect(|_| self.rpc = None)
             }
             outcome => outcome,
@@ -403,27 +406,27 @@ pub(super) fn nobody_answers(reasons: &str) -> Failure {
     Failure::new(UNREACHABLE, format!("Error: no endpoint is reachable\n{reasons}{next}"))
 }
 
-/// A text of an answer; empty if it was left out.
+/// A string field of a response. Empty if absent.
 pub(super) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-/// The same for a list.
+/// An array field of a response. Empty if absent.
 pub(super) fn list(value: &Value) -> &[Value] {
     value.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
-/// Bytes as the gateway takes them.
+/// Encodes bytes as base64 for the gateway.
 pub(super) fn encoded(bytes: &[u8]) -> String {
     STANDARD.encode(bytes)
 }
 
-/// Bytes as it gives them; none for a field that was left out.
+/// Decodes a base64 field of a response. Empty if absent.
 pub(super) fn decoded(value: &Value) -> Vec<u8> {
     STANDARD.decode(value.as_str().unwrap_or_default()).unwrap_or_default()
 }
 
-/// A 64-bit number as it gives them; zero for a field that was left out.
+/// A 64-bit integer field, which the gateway encodes as a string. Zero if absent.
 pub(super) fn number(value: &Value) -> i64 {
     value.as_str().and_then(|text| text.parse().ok()).or_else(|| value.as_i64()).unwrap_or(0)
 }

@@ -1,4 +1,4 @@
-//! `doctor --data-dir`: the findings of a member that does not run, in the form of one that does.
+//! `doctor --data-dir`: the findings for a stopped member, in the same format as for a running one.
 
 use std::path::Path;
 
@@ -137,7 +137,7 @@ fn contents(replica: &Replica) -> String {
     )
 }
 
-/// A line for each.
+/// One line per member.
 fn members(replica: &Replica) -> Vec<String> {
     let (own, members) = (replica.id(), replica.membership().members.values());
     members

@@ -1,4 +1,4 @@
-//! Asks every member by itself, all at once: a silent one costs its time-out and hinders no other.
+//! Queries all members concurrently, so that an unreachable one does not delay the requests to the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
@@ -11,14 +11,14 @@ use super::source::{Source, list, nobody_answers, text};
 use crate::endpoints::Endpoint;
 use crate::failure::Failure;
 
-/// How long a member may take to say what it knows.
+/// The request timeout per member.
 pub(super) const ANSWER_TIME: Duration = Duration::from_secs(2);
 
 /// The members, and how each is reached.
 pub(super) struct Survey {
-    /// By the endpoint that hears the most members.
+    /// The overview from the endpoint that reports the fewest unreachable members.
     pub(super) overview: Value,
-    /// In the order of its members.
+    /// A client for each member, in the order of `overview`.
     sources: Vec<Result<Source, String>>,
     /// Where `overview` comes from.
     pub(super) endpoint: Endpoint,
@@ -67,7 +67,7 @@ impl Survey {
             }
             let urls = list(&member["urls"]).iter();
             let urls = urls.filter_map(|url| Endpoint::parse(text(url), "http").ok());
-            // A token that was given over TLS does not travel without.
+            // A token that was obtained over TLS must not be sent in plaintext.
             let urls: Vec<_> = urls
                 .filter(|at| at.url.scheme.is_secure() || !first.url.scheme.is_secure())
                 .collect();
@@ -186,12 +186,12 @@ fn members(overview: &Value) -> &[Value] {
     list(&overview["members"])
 }
 
-/// By the names of members.
+/// The responses and failures, by member name.
 #[derive(Default)]
 pub(super) struct Answers {
     pub(super) told: Vec<(String, Value)>,
     pub(super) silent: Vec<(String, String)>,
-    /// Where those are who have answered.
+    /// The endpoints of the members that responded.
     pub(super) endpoints: Vec<Endpoint>,
 }
 

@@ -1,4 +1,4 @@
-//! `top`: the members and their figures, and who or what makes the load, anew each second.
+//! `top`: a live view of the members' metrics, and of the busiest prefixes, clients or keys.
 
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
@@ -15,7 +15,7 @@ use crate::flags::{Flags, boolean, count, time_in, valued, verb};
 use crate::go;
 
 const ROWS: usize = 15;
-/// All that a member has.
+/// Enough to fetch every row that a member tracks.
 const ROWS_ASKED: usize = 256;
 const SCAN_TIME: Duration = Duration::from_secs(300);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -47,7 +47,7 @@ fsync latency. --by size scans all v3 keys once, and is exact. If authentication
 needs the root role. A client is its user, else the common name of its certificate, else its IP \
 address. COST/s is its requests as a limit counts them.";
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     let by = "Rank requests by prefix, client or key, or rank prefixes by size [default: prefix].";
     let depth = "Number of path segments in a prefix, at most 32: /a/b/ has 2 [default: 2].";
@@ -61,7 +61,7 @@ pub(super) fn command() -> Command {
         .after_help(ABOUT)
 }
 
-/// Performs it.
+/// Runs the subcommand.
 pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let by = flags.text("by").unwrap_or("prefix");
     if !["prefix", "client", "key", "size"].contains(&by) {
@@ -80,7 +80,7 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
             Err(Failure { code: WARNING, message: String::new() })
         };
     }
-    // After the first report, it outlasts an outage.
+    // After the first report, keep retrying through outages.
     loop {
         out.flush()?;
         match report(&mut source, request, out) {
@@ -108,13 +108,14 @@ fn report(source: &mut Source, request: Request<'_>, out: &mut dyn Write) -> Res
     let mut survey = Survey::of(source)?;
     let before = if is_json { Throttled::new() } else { throttled(source, &mut survey) };
     let measured = if by == "size" {
-        // Whoever answers this is asked first from now on, and worth the long wait.
+        // Select a responsive endpoint with a quick request before starting the long scan.
         source.call_within("quorra/overview", &json!({}), ANSWER_TIME)?;
         source.call_within("quorra/top", asked, SCAN_TIME).map(|top| (top, Vec::new()))
     } else {
         let answers = survey.ask("quorra/top", asked, Duration::from_secs(seconds) + ANSWER_TIME);
         answers.map(|answers| {
-            // So it goes on when the member that was named falls silent.
+            // Use all responding members from now on, so that `top` survives the failure of the given
+            // endpoint.
             *source = source.at(answers.endpoints.clone());
             (sum(&answers), answers.silent)
         })

@@ -1,8 +1,8 @@
-//! `ui`: a member's page at a port of this machine, asked with this tool's certificate and login.
+//! `ui`: proxies a member's dashboard to a local port, using quorractl's certificate and login.
 //!
-//! Other users of the machine reach that port too, and so do other sites in the browser. So nothing but
-//! the page's own files is forwarded without a secret. The secret in the printed address is good once, for
-//! another that only one tab knows: addresses stay in histories.
+//! Other local users, and other sites in the browser, can reach that port too. So only the dashboard's static
+//! files are forwarded without a secret. URLs remain in the browser history, so the secret in the printed URL
+//! works only once: it is exchanged for a second secret that only one tab knows.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -27,16 +27,16 @@ const THREADS: usize = 16;
 const HEAD_BYTES_MAX: u64 = 64 << 10;
 const FIELDS_MAX: usize = 64;
 const BODY_BYTES_MAX: usize = 16 << 20;
-/// The same for whoever shows no secret.
+/// The body limit for requests without the tab's secret.
 const STRANGER_BODY_BYTES_MAX: usize = 4 << 10;
-/// How long a whole request may take to come, from this very machine.
+/// The timeout for reading a complete request from the local browser.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(5);
-/// How long a browser may leave an answer unread.
+/// How long a browser may leave a response unread.
 const PATIENCE: Duration = Duration::from_secs(30);
 const NO_SECRET: &str =
     "The URL that quorractl ui prints works only once. Restart quorractl ui to get a new URL.";
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     let port = "Port to listen on at 127.0.0.1, at most 65535 [default: a free port].";
     verb("ui", "Serve the dashboard locally, using this command's certificate and user.", "")
@@ -47,7 +47,7 @@ pub(super) fn command() -> Command {
         )
 }
 
-/// Performs it.
+/// Runs the subcommand.
 pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let port = u16::try_from(flags.given_number("port").unwrap_or(0))
         .map_err(|_| Failure::usage("--port must be between 0 and 65535"))?;
@@ -64,7 +64,7 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     if source.lacks_token {
         eprintln!("Authentication needs a leader. Keys are shown once there is one.");
     }
-    // First: whoever has read the address goes on, and would write into the midst of this line.
+    // Print this before the URL. A script continues once it has the URL, and its output would interleave.
     eprintln!("Serving the dashboard of {endpoint} until Ctrl-C. This URL works once:");
     writeln!(out, "http://{}/ui/#secret={}", listener.local_addr()?, forwarder.secret_of_address)?;
     out.flush()?;
@@ -133,7 +133,7 @@ impl Forwarder {
             let field = asked.headers.iter().find(|field| field.name.eq_ignore_ascii_case(name))?;
             std::str::from_utf8(field.value).ok()
         };
-        // The time that it takes to compare digests tells nothing of a secret.
+        // Compare digests, so that timing reveals nothing about the secret.
         let shown = Sha256::digest(field("x-quorra-secret").unwrap_or_default());
         let shows = |secret: &str| shown == Sha256::digest(secret);
         let is_tab = shows(&self.secret_of_tab);
@@ -165,7 +165,7 @@ impl Forwarder {
     }
 }
 
-/// Reads until a deadline, which a byte now and then does not move.
+/// A reader with a fixed deadline, which a slow sender cannot extend.
 struct Timed<'a> {
     browser: &'a TcpStream,
     until: Instant,
@@ -179,7 +179,7 @@ impl Read for Timed<'_> {
     }
 }
 
-/// Whether the path is of the page's files, however a server decodes and cleans it.
+/// Whether the path names a static file of the dashboard, however the server decodes and normalizes it.
 fn is_file(path: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/.".contains(&byte);
     path.starts_with("/ui/") && !path.contains("..") && path.bytes().all(is_plain)

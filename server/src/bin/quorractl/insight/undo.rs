@@ -1,7 +1,8 @@
-//! `undo`: keys become again what they were.
+//! `undo`: reverts keys to an older revision.
 //!
-//! What has changed since is looked up, and written back in transactions that compare revisions: whoever
-//! changes a key meanwhile loses nothing. The undoing is a change like any other, and can be undone.
+//! It finds the keys that have changed since that revision, and writes the old values in transactions that
+//! compare revisions, so concurrent writes are not overwritten. An undo is an ordinary write, and can itself
+//! be undone.
 
 mod backup;
 mod write;
@@ -32,7 +33,7 @@ const BATCH: usize = 50;
 const SHOWN_KEYS: usize = 20;
 const TOO_LONG_AGO: &str = "Error: that revision has been compacted, so it cannot be restored. If there is a backup, use --from-backup";
 const UNDATED: &str = "came from a snapshot without timestamps, so it may be newer than";
-/// How long a member may take to know what the cluster knows.
+/// How long to wait for a lagging member to catch up.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 const ABOUT: &str = "\
@@ -47,7 +48,7 @@ exit code is 1. A key that another client changes while undo runs is left alone,
   quorractl undo /app/config
   quorractl undo --prefix /app/ --ago 10m --dry-run";
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     let prefix = "Revert all keys that have KEY as their prefix. Needs --rev, --ago or --to-time.";
     let revision = "Revert to this revision, from the last compaction up to the current revision.";
@@ -70,19 +71,19 @@ pub(super) fn command() -> Command {
         .after_help(ABOUT)
 }
 
-/// What is to become of a key.
+/// The write that reverts one key.
 #[derive(Debug, PartialEq, Eq)]
 struct Reversal {
     key: Vec<u8>,
-    /// The revision of what is there now; zero if nothing is.
+    /// The key's current mod revision, or zero if it does not exist.
     now: i64,
-    /// What is to be there; nothing if the key did not exist.
+    /// The value to restore. `None` if the key did not exist.
     then: Option<Vec<u8>>,
     /// The lease that it had, and keeps; zero for none.
     lease: i64,
 }
 
-/// Performs it.
+/// Runs the subcommand.
 pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let key = only(flags, "one key, or --prefix and one prefix")?;
     let excluded =
@@ -92,7 +93,7 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let mut unread = std::io::sink();
     let (out, json_out): (&mut dyn Write, &mut dyn Write) =
         if is_json { (&mut unread, out) } else { (out, &mut unread) };
-    // Whatever is written from here on is somebody else's, and stays.
+    // Writes after this revision are concurrent with the undo, and are preserved.
     let present = present(&mut source, key)?;
     let (mut steps, mut leased) = (Vec::new(), Vec::new());
     let is_prefix = flags.is_set("prefix");
@@ -263,7 +264,7 @@ fn reversing_command(key: &[u8], revision: i64, flags: &Flags<'_>) -> String {
     Vec::from_iter(words.into_iter().map(shell::quote)).join(" ")
 }
 
-/// How many keys of each folder come back, and how many go.
+/// The numbers of restored and deleted keys, by parent prefix.
 fn by_folder<'a>(steps: &[&'a Reversal]) -> BTreeMap<&'a [u8], (usize, usize)> {
     let mut folders = BTreeMap::new();
     for step in steps {
@@ -276,13 +277,13 @@ fn by_folder<'a>(steps: &[&'a Reversal]) -> BTreeMap<&'a [u8], (usize, usize)> {
 
 /// The present revision.
 fn present(source: &mut Source, key: &[u8]) -> Result<i64, Failure> {
-    // The empty prefix is no key: this is the first one below it.
+    // An empty key is invalid, so use the smallest valid one.
     let key = if key.is_empty() { &[0] } else { key };
     let told = source.call("kv/range", &json!({ "key": encoded(key), "count_only": true }))?;
     Ok(number(&told["header"]["revision"]))
 }
 
-/// What a member answers by itself, once it knows the present: another one may be asked each time.
+/// Repeats a local read, rotating through the endpoints, until a member has reached revision `present`.
 fn look(source: &mut Source, call: &str, asked: &Value, present: i64) -> Result<Value, Failure> {
     let until = Instant::now() + PATIENCE;
     loop {
@@ -316,7 +317,7 @@ fn target(
     }
     if let Some(asked) = moment(flags)? {
         let told = look(source, "quorra/times", &asked, present)?;
-        // A member that does not know `at` tells all its times, the oldest first.
+        // An older member ignores `at`, and returns all its timestamps, oldest first.
         if !told["points"][1].is_null() {
             return Err(Failure::new(
                 ERROR,
@@ -349,7 +350,7 @@ fn target(
     }
 }
 
-/// What to ask `times`, if the flags name a time.
+/// The body of the `times` request, if the flags name a time.
 fn moment(flags: &Flags<'_>) -> Result<Option<Value>, Failure> {
     let millis = |span: Duration| i64::try_from(span.as_millis()).unwrap_or(i64::MAX).max(1);
     let Some(text) = flags.text("to-time") else {
@@ -395,9 +396,10 @@ fn changed_since(
 #[derive(Debug, PartialEq, Eq)]
 enum Plan {
     Write(Reversal),
-    /// Its lease has ended, or has let it go: a lock that was given up must not come back.
+    /// The key's old lease has ended or was detached. It is not restored, because a released lock must not
+    /// reappear.
     Leased,
-    /// It is new, and somebody's who is alive. It goes only if it is asked for by its name.
+    /// The key is new and has a live lease. It is deleted only if named explicitly, not by `--prefix`.
     Held,
     Nothing,
 }
@@ -417,7 +419,7 @@ fn plans(
         let rest = &keys[plans.len()..];
         let now = read(source, &rest[..count.min(rest.len())], present)?;
         let then = read(source, &rest[..now.len()], revision)?;
-        // Few are asked for at a time where others lie between them, which would be read in vain.
+        // Adapt the batch size: a range read wastes work on any unchanged keys between the wanted ones.
         count = BATCH.min(2 * then.len());
         let versions = rest.iter().zip(now.iter().zip(&then));
         plans.extend(versions.map(|(key, (now, then))| plan(key.clone(), is_prefix, now, then)));
@@ -425,7 +427,8 @@ fn plans(
     Ok(plans)
 }
 
-/// What the first of these keys were at a revision, null for nothing: as many as one range tells, at least one.
+/// Reads as many of the leading `keys` at `revision` as one range request covers, at least one. A missing key
+/// yields null.
 fn read(source: &mut Source, keys: &[Vec<u8>], revision: i64) -> Result<Vec<Value>, Failure> {
     let mut asked =
         json!({ "key": encoded(&keys[0]), "revision": revision.to_string(), "limit": keys.len() });
@@ -443,12 +446,13 @@ fn read(source: &mut Source, keys: &[Vec<u8>], revision: i64) -> Result<Vec<Valu
     Ok(covered.map(|key| found.get(key).copied().cloned().unwrap_or_default()).collect())
 }
 
-/// What it takes to make a key again what it was; each may be null.
+/// Plans how to revert a key from `now` to `then`. Null means that the key does not exist.
 fn plan(key: Vec<u8>, is_prefix: bool, now: &Value, then: &Value) -> Plan {
     let (made_now, made_then) = (number(&now["mod_revision"]), number(&then["mod_revision"]));
     let is_same = ["value", "lease"].iter().all(|field| now[field] == then[field])
         && now.is_null() == then.is_null();
-    // A lease that ends takes its keys along: so the comparison of revisions shows that it lives.
+    // A lease's keys are deleted when it ends, so the revision comparison also proves that the lease is
+    // alive.
     let (lease_now, lease) = (number(&now["lease"]), number(&then["lease"]));
     match then {
         _ if made_now == made_then || is_same => Plan::Nothing,

@@ -1,4 +1,4 @@
-//! `auth`: whether users and roles count at all.
+//! `auth`: enables or disables v2 authentication.
 
 use std::io::Write;
 
@@ -9,7 +9,7 @@ use super::{BAD_ARGUMENTS, expect_status, plain};
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, verb};
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     Command::new("auth").about("Enable or disable v2 authentication.").subcommands([
         verb("auth enable", "Enable v2 authentication. The v2 user root must exist.", ""),
@@ -17,7 +17,7 @@ pub(super) fn command() -> Command {
     ])
 }
 
-/// Performs a verb below it.
+/// Runs a subcommand of this group.
 pub(super) fn run(verb: &str, flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     if !flags.arguments().is_empty() {
         return Err(Failure::new(BAD_ARGUMENTS, "No arguments accepted"));

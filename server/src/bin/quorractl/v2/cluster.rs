@@ -1,8 +1,8 @@
-//! The cluster as a v2 client sees it: several servers, of which any will do.
+//! The v2 client, with failover between endpoints.
 //!
-//! First of all a client learns from one of them where all the others are; afterwards each request
-//! goes to the last one that answered, and to the next when that fails. What creates or deletes is
-//! tried only once: it may have been done although no answer came.
+//! The client first fetches the client URLs of all members. Each request then goes to the endpoint that last
+//! responded, and to the next if that fails. Creates and deletes are tried only once, because they may have
+//! been applied even without a response.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -19,7 +19,7 @@ use crate::failure::Failure;
 use crate::flags::Flags;
 use crate::{connect, go, password};
 
-/// Where etcdctl looks if it is told nothing.
+/// etcdctl's default endpoints.
 const DEFAULT_ENDPOINTS: [&str; 2] = ["http://127.0.0.1:2379", "http://127.0.0.1:4001"];
 /// How many redirects one request follows.
 const REDIRECTS_MAX: usize = 10;
@@ -43,14 +43,14 @@ impl Call {
         Self { method, path, content_type: "", body: Vec::new(), once: false, waits: false }
     }
 
-    /// With a document.
+    /// Sets a JSON body.
     pub(super) fn json(mut self, document: &serde_json::Value) -> Self {
         self.content_type = "application/json";
         self.body = document.to_string().into_bytes();
         self
     }
 
-    /// With an escaped form.
+    /// Sets a form body, which must already be URL-encoded.
     pub(super) fn form(mut self, form: String) -> Self {
         self.content_type = "application/x-www-form-urlencoded";
         self.body = form.into_bytes();
@@ -63,17 +63,17 @@ impl Call {
         self
     }
 
-    /// Answered when something happens: no timeout holds.
+    /// Marks the request as a long poll, which has no timeout.
     pub(super) fn waits(mut self) -> Self {
         self.waits = true;
         self
     }
 }
 
-/// Why there is no answer, or no good one.
+/// Why a request failed.
 #[derive(Debug)]
 pub(super) enum CallError {
-    /// The command's time is over.
+    /// The total timeout has expired.
     Deadline,
     /// No server can be asked: the cluster publishes no client URLs.
     NoEndpoints,
@@ -81,7 +81,7 @@ pub(super) enum CallError {
     Connection(String),
     /// A server refused, or answered what cannot be understood.
     Server(String),
-    /// No server answered; why not, one by one.
+    /// No endpoint responded. Holds the error from each.
     Cluster(Vec<Self>),
 }
 
@@ -117,7 +117,7 @@ impl CallError {
     }
 }
 
-/// An error's text that stands for itself.
+/// A plain message becomes a `Server` error.
 impl From<String> for CallError {
     fn from(text: String) -> Self {
         Self::Server(text)
@@ -160,7 +160,8 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// The servers that flags name, and those that they know of.
+    /// Creates a client for the given endpoints. Unless `--no-sync` is set, it switches to the advertised
+    /// ones.
     pub(super) fn open(flags: &Flags<'_>, out: &mut dyn Write) -> Result<Self, Failure> {
         let mut cluster = Self::open_given(flags, out)?;
         if !flags.is_set("no-sync") {
@@ -207,8 +208,8 @@ impl Cluster {
         })
     }
 
-    /// Learns where all the servers are. Errors of a server are no reason to stop: what is asked
-    /// next will say it better.
+    /// Replaces the endpoints with the members' client URLs. A server error is ignored, because the next
+    /// request reports it more precisely.
     fn sync(&mut self) -> Result<(), Failure> {
         self.note(|it| format!("start to sync cluster using endpoints({})", it.names(",")));
         let listed = self.members(self.deadline());
@@ -362,7 +363,7 @@ impl Cluster {
         names.join(between)
     }
 
-    /// Says something on stderr if that was asked for.
+    /// Prints to stderr if `--debug` is set.
     fn note(&self, text: impl Fn(&Self) -> String) {
         if self.debug {
             note(&text(self));
@@ -371,7 +372,7 @@ impl Cluster {
 }
 
 fn note(text: &str) {
-    // Nobody reads it any more: nothing to be done.
+    // A closed stderr is not an error.
     let _unread = writeln!(io::stderr(), "{text}");
 }
 
@@ -387,7 +388,7 @@ fn server_error(endpoint: &Endpoint, status: u16) -> CallError {
     format!("client: etcd member {endpoint} returns server error [{reason}]").into()
 }
 
-/// The client's error in the words of Go's; `ended` if the command's time is over.
+/// Converts an error to the Go client's wording. `ended` means that the total timeout has expired.
 fn call_error(
     error: &ClientError,
     endpoint: &Endpoint,

@@ -1,4 +1,4 @@
-//! `cluster-health`: what each member says of itself.
+//! `cluster-health`: queries each member's `/health`.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -17,18 +17,18 @@ use crate::endpoints::Endpoint;
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, verb};
 
-/// How long one member may take to say how it is.
+/// The timeout of one health request.
 const ANSWER_TIME: Duration = Duration::from_secs(5);
 /// The pause before the next round of `--forever`.
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// The verb.
+/// Declares the subcommand.
 pub(crate) fn command() -> Command {
     verb("cluster-health", "Check the health of every member.", "")
         .arg(boolean("forever", "Repeat the check every 10 seconds until interrupted.").short('f'))
 }
 
-/// Performs it.
+/// Runs the subcommand.
 pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let forever = flags.is_set("forever");
     if forever {
@@ -104,7 +104,7 @@ fn health_at(url: &str, client: &mut Client) -> Result<bool, String> {
     health_of(&body).ok_or_else(|| "the response has no health field".to_string())
 }
 
-/// etcd answers a text, and some of its releases a boolean.
+/// The `health` field is a string, or a boolean in some etcd releases.
 fn health_of(body: &Value) -> Option<bool> {
     match &body["health"] {
         Value::Bool(healthy) => Some(*healthy),

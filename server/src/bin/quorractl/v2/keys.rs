@@ -1,4 +1,4 @@
-//! The verbs that read and write keys.
+//! The subcommands that read and write keys.
 
 use std::io::{self, Read, Write};
 
@@ -15,7 +15,7 @@ use crate::go;
 /// How the server says that there is no such key.
 const NOT_FOUND: &str = " 100: Key not found ";
 
-/// The verbs.
+/// Declares the subcommands.
 pub(super) fn commands() -> Vec<Command> {
     let ttl = || {
         number(
@@ -66,7 +66,7 @@ pub(super) fn commands() -> Vec<Command> {
     ]
 }
 
-/// Performs a verb.
+/// Performs a subcommand.
 pub(super) fn run(verb: &str, flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     // As in etcdctl the cluster is asked before the arguments are looked at.
     let mut cluster = Cluster::open(flags, out)?;

@@ -1,4 +1,4 @@
-//! `member`: who belongs to the cluster.
+//! `member`: manages the cluster's membership.
 
 use std::io::{self, Write};
 
@@ -12,7 +12,7 @@ use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, verb};
 use crate::go;
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     Command::new("member").about("Manage the members of the cluster.").subcommands([
         verb("member list", "List the members.", ""),
@@ -22,7 +22,7 @@ pub(super) fn command() -> Command {
     ])
 }
 
-/// Performs a verb below it.
+/// Runs a subcommand of this group.
 pub(super) fn run(verb: &str, flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let arguments = flags.arguments();
     let wrong = |text: &str| Err(Failure::new(BAD_ARGUMENTS, text));
@@ -93,7 +93,7 @@ fn add(name: &str, url: &str, flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
     Ok(())
 }
 
-/// Fails unless the answer has that status; of these others the server's reason counts.
+/// Fails unless the status is `good`. For a status in `others`, the error has the server's message.
 fn refused(
     answer: &quorra::client::HttpResponse,
     good: u16,

@@ -1,4 +1,4 @@
-//! The verbs of etcdctl 3.4 under `ETCDCTL_API=2`: same output, same exit codes.
+//! The subcommands of etcdctl 3.4 under `ETCDCTL_API=2`: same output, same exit codes.
 
 mod auth;
 mod cluster;
@@ -36,7 +36,7 @@ pub(crate) const EXIT_CODES: [(u8, &str); 5] = [
     (NOT_HEALTHY, "cluster-health found that the cluster is degraded or unavailable."),
 ];
 
-/// The verbs.
+/// Declares the subcommands.
 pub(crate) fn commands() -> Vec<Command> {
     let mut commands = keys::commands();
     commands.extend(watch::commands());
@@ -50,10 +50,10 @@ pub(crate) fn commands() -> Vec<Command> {
     commands
 }
 
-/// The verb that asks the members how they are: it knows no keys, and belongs to both APIs.
+/// `cluster-health` reads no keys, so it is available with either API.
 pub(crate) use health::command as cluster_health;
 
-/// Performs a verb: its name, and that of the verb below it if there is one.
+/// Runs the subcommand at a path of names, such as `member list`.
 pub(crate) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     match path {
         ["get" | "ls" | "set" | "mk" | "update", ..]
@@ -69,14 +69,14 @@ pub(crate) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
     }
 }
 
-/// A failure as the verbs about keys report it.
+/// A failure as the subcommands about keys report it.
 fn failed(code: u8, error: impl Into<CallError>) -> Failure {
     let error = error.into();
     let detail = error.detail().map(|detail| format!("{detail}\n")).unwrap_or_default();
     Failure { code, message: format!("Error:  {error}\n{detail}") }
 }
 
-/// A failure as the other verbs report it.
+/// A failure as the other subcommands report it.
 fn plain(error: impl Into<CallError>) -> Failure {
     Failure::new(BAD_ARGUMENTS, error.into().to_string())
 }
@@ -88,13 +88,13 @@ struct Refused {
     message: String,
 }
 
-/// An answer's document, or what its status says of a failure.
+/// Parses a response body as JSON.
 fn document<T: DeserializeOwned>(answer: &HttpResponse) -> Result<T, CallError> {
     serde_json::from_slice(&answer.body)
         .map_err(|error| CallError::Server(format!("cannot parse the response: {error}")))
 }
 
-/// Fails unless the answer has one of these statuses; with the server's reason if it gives one.
+/// Fails unless the response has one of these statuses; with the server's reason if it gives one.
 fn expect_status(answer: &HttpResponse, expected: &[u16]) -> Result<(), CallError> {
     if expected.contains(&answer.status) {
         return Ok(());

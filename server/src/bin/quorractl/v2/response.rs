@@ -1,4 +1,4 @@
-//! Answers of `/v2/keys`, and the three forms in which they are printed.
+//! Responses of `/v2/keys`, and their three output formats.
 
 use std::io::{self, Write};
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::cluster::CallError;
 use crate::go;
 
-/// What happened, or was found. Serialised as etcdctl's `-o json` has it.
+/// A successful response. It serializes as in etcdctl's `-o json`.
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Response {
@@ -52,12 +52,12 @@ struct ErrorBody {
     index: u64,
 }
 
-/// The text for an answer that is none of etcd's.
+/// The error for a response that is not in etcd's format.
 const NOT_ETCD: &str = "client: response is invalid json. The endpoint is probably not valid etcd \
                         cluster endpoint";
 
 impl Response {
-    /// Reads an answer. `None` if it has no body: a watch that the server ended.
+    /// Reads a response. `None` if it has no body: a watch that the server ended.
     pub(super) fn read(answer: &HttpResponse) -> Result<Option<Self>, CallError> {
         if !matches!(answer.status, 200 | 201) {
             let refusal: ErrorBody = serde_json::from_slice(&answer.body).map_err(|_| NOT_ETCD)?;
@@ -73,7 +73,7 @@ impl Response {
         Ok(Some(response))
     }
 
-    /// Prints it in one of the forms; of a directory only what it has in common with a key.
+    /// Prints the response in the given output format.
     pub(super) fn print(&self, format: &str, out: &mut dyn Write) -> io::Result<()> {
         match format {
             "simple" => self.print_simple(out),

@@ -12,7 +12,7 @@ use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, valued, verb};
 use crate::go;
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     let change = |name, about| {
         verb(name, about, "NAME").args([
@@ -63,7 +63,7 @@ struct Roles {
     roles: Option<Vec<Role>>,
 }
 
-/// Performs a verb below it.
+/// Runs a subcommand of this group.
 pub(super) fn run(verb: &str, flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let wrong = |text: &str| Failure::new(BAD_ARGUMENTS, text);
     let arguments = flags.arguments();

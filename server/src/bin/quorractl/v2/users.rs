@@ -12,7 +12,7 @@ use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, repeated, verb};
 use crate::{go, password};
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     let roles = || {
         repeated("roles", "Role to grant or revoke. Repeat the flag for several roles.")
@@ -29,7 +29,7 @@ pub(super) fn command() -> Command {
     ])
 }
 
-/// A user, as the server shows it: with whole roles, or with their names.
+/// A user as the server returns it. Roles are either objects or names.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct User {
@@ -38,7 +38,7 @@ struct User {
 }
 
 impl User {
-    /// Roles as etcdctl prints them: before whole ones it prints as many empty names.
+    /// Formats roles as etcdctl does, including its quirk of one leading empty name per role object.
     fn role_names(&self) -> String {
         let roles = self.roles.as_deref().unwrap_or_default();
         let whole = roles.iter().filter(|role| role.is_object());
@@ -56,7 +56,7 @@ struct Users {
     users: Option<Vec<User>>,
 }
 
-/// Performs a verb below it.
+/// Runs a subcommand of this group.
 pub(super) fn run(verb: &str, flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let wrong = |text: &str| Err(Failure::new(BAD_ARGUMENTS, text));
     let arguments = flags.arguments();

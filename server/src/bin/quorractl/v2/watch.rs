@@ -1,4 +1,4 @@
-//! The verbs that wait for changes.
+//! The subcommands that wait for changes.
 
 use std::io::{self, Write};
 use std::process::{Child, Command as Process};
@@ -16,7 +16,7 @@ use super::{BAD_ARGUMENTS, SERVER_ERROR, failed};
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, number, verb};
 
-/// The verbs.
+/// Declares the subcommands.
 pub(super) fn commands() -> Vec<Command> {
     let after = || {
         number("after-index", "Report changes after this index [default: only new changes].")
@@ -47,7 +47,7 @@ struct Changes {
     cluster: Cluster,
     path: String,
     recursive: bool,
-    /// The index of the next change; zero is whichever comes first.
+    /// The index to wait for. Zero means the next change.
     index: u64,
 }
 
@@ -107,7 +107,7 @@ pub(super) fn watch(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     }
 }
 
-/// Performs `exec-watch`: commands run beside each other, and are not waited for.
+/// Runs `exec-watch`. The commands run concurrently, and are not waited for.
 pub(super) fn exec_watch(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let cluster = Cluster::open(flags, out)?;
     let arguments = flags.arguments();
@@ -126,7 +126,7 @@ pub(super) fn exec_watch(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
             writeln!(io::stderr(), "Ignored dir {} change", change.node.key)?;
             continue;
         }
-        // Children that have ended are not kept.
+        // Reap the children that have exited.
         children.retain_mut(|child| matches!(child.try_wait(), Ok(None)));
         let child = Process::new(program)
             .args(rest)

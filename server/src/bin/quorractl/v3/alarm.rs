@@ -1,4 +1,4 @@
-//! `alarm`: what is wrong with the members, until somebody says that it is mended.
+//! `alarm`: lists and disarms alarms.
 
 use std::io::{self, Write};
 
@@ -13,7 +13,7 @@ use super::print::{Fields, Out, Printable, Style};
 use crate::failure::Outcome;
 use crate::flags::{Flags, verb};
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     Command::new("alarm").about("List or disarm alarms, such as NOSPACE.").subcommands([
         verb("alarm list", "List all active alarms.", ""),
@@ -21,7 +21,7 @@ pub(super) fn command() -> Command {
     ])
 }
 
-/// Performs a verb below it.
+/// Runs a subcommand of this group.
 pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     none(flags, &format!("alarm {} command accepts no arguments", path[1]))?;
     let style = Style::of(flags)?;
@@ -35,7 +35,7 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
     if path[1] == "list" {
         return style.print(&listed, out);
     }
-    // As etcd's client: what was there is disarmed one by one, and the answers are one.
+    // As in etcd's client, disarm each listed alarm, and merge the responses.
     let mut disarmed = AlarmResponse::default();
     for AlarmMember { member_id, alarm } in listed.alarms {
         let request = AlarmRequest { action: AlarmAction::DEACTIVATE, member_id, alarm };

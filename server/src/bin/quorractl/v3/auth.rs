@@ -1,4 +1,4 @@
-//! `auth`: whether users and roles are asked for at all.
+//! `auth`: enables or disables v3 authentication.
 
 use std::io::{self, Write};
 
@@ -17,10 +17,10 @@ use crate::api::warn_of_open_v2;
 use crate::failure::Outcome;
 use crate::flags::{Flags, boolean, verb};
 
-/// The role that may do everything; nobody can shut themselves out without it.
+/// The name of the superuser and its role. Enabling authentication requires both, to prevent a lockout.
 const ROOT: &str = "root";
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     Command::new("auth").about("Enable or disable v3 authentication.").subcommands([
         verb("auth enable", "Enable v3 authentication. The user root must exist.", "").arg(
@@ -39,7 +39,7 @@ pub(super) fn command() -> Command {
     ])
 }
 
-/// Performs a verb below it.
+/// Runs a subcommand of this group.
 pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     none(flags, &format!("auth {} command does not accept any arguments", path[1]))?;
     let style = Style::of(flags)?;
@@ -49,7 +49,7 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
             if flags.is_set("create-root") {
                 create_root(&client)?;
             }
-            // As in etcdctl: a root that is not allowed everything yet is from now on.
+            // As in etcdctl, if the user root lacks the role root, create and grant it, and retry.
             if let Err(error) = change(&client, "AuthEnable", &AuthEnableRequest {}) {
                 if !error.says("etcdserver: root user does not have root role") {
                     return Err(error.into());

@@ -31,7 +31,7 @@ const TIME: Duration = Duration::from_secs(60);
 const SCALES: [(u64, usize); 4] =
     [(10_000, 50), (100_000, 200), (1_000_000, 500), (3_000_000, 1_000)];
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     let flags = |prefix| {
         [
@@ -59,7 +59,7 @@ pub(super) fn command() -> Command {
     ])
 }
 
-/// Performs a verb below it.
+/// Runs a subcommand of this group.
 pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let load = match flags.text("load").unwrap_or("s") {
         "s" | "small" => 0,
@@ -86,7 +86,7 @@ struct Test<'a> {
 }
 
 impl Test<'_> {
-    /// Where keys are already, nothing is written nor removed.
+    /// Fails if the prefix already has keys, because the cleanup would delete them.
     fn find_none(&self) -> Outcome {
         let (key, range_end) = self.range();
         let request = RangeRequest { key, range_end, limit: 1, ..RangeRequest::default() };
@@ -107,7 +107,7 @@ impl Test<'_> {
         (Bytes::copy_from_slice(prefix), prefix_end(prefix).into())
     }
 
-    /// Removes what the test has written, and its traces if that is wanted.
+    /// Deletes the test's keys, and compacts and defragments if requested.
     fn clean(&self, out: &mut dyn Write) -> Outcome {
         let (key, range_end) = self.range();
         let request = DeleteRangeRequest { key, range_end, prev_kv: false };
@@ -235,7 +235,7 @@ impl Test<'_> {
     }
 }
 
-/// Prints what went wrong; whether nothing did.
+/// Prints the errors, and returns true if there were none.
 fn report_errors(measured: &Measured, out: &mut dyn Write) -> io::Result<bool> {
     if !measured.errors.is_empty() {
         writeln!(out, "FAIL: too many errors")?;

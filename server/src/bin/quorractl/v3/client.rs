@@ -14,13 +14,13 @@ use crate::failure::Failure;
 use crate::flags::Flags;
 use crate::{connect, password};
 
-/// Where etcdctl looks if it is told nothing.
+/// etcdctl's default endpoint.
 const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
-/// grpc-go tries no connection more often; servers take more for an attack.
+/// grpc-go's minimum ping interval. Servers treat frequent pings as abuse.
 const KEEPALIVE_TIME_MIN: Duration = Duration::from_secs(10);
 /// The largest request that is sent, unless a flag says otherwise.
 const REQUEST_BYTES_MAX: usize = 2 << 20;
-/// Instead of no limit at all.
+/// Stands for "no timeout".
 const FOREVER: Duration = Duration::from_secs(1 << 32);
 
 impl From<CallError> for Failure {
@@ -30,7 +30,7 @@ impl From<CallError> for Failure {
 }
 
 impl Failure {
-    /// The failure of a verb, with that exit code and these words before the reason.
+    /// The failure of a subcommand, with that exit code and these words before the reason.
     pub(super) fn of_call(error: &CallError, code: u8, words: &str) -> Self {
         let mut failure = failed(code, format!("{words}{error}"));
         if let CallError::Deadline(reason) = error
@@ -77,13 +77,13 @@ impl Client {
         Ok(client)
     }
 
-    /// The same, but nobody is asked for anything yet.
+    /// Like `open`, but does not connect or log in yet.
     pub(super) fn prepare(
         flags: &Flags<'_>,
         out: &mut dyn std::io::Write,
     ) -> Result<Self, Failure> {
         let wrong = |reason: String| failed(ERROR, reason);
-        // Most likely a script's variable that is not set: going on would be going without TLS.
+        // This is probably an unset shell variable, and continuing could silently disable TLS.
         if let Some(name) = ["cert", "key", "cacert"].iter().find(|name| flags.texts(name) == [""])
         {
             return Err(failed(

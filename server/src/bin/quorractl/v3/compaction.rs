@@ -11,13 +11,13 @@ use crate::failure::Outcome;
 use crate::flags::{Flags, boolean, verb};
 use crate::go;
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     verb("compaction", "Discard the history of all keys before a revision.", "REVISION")
         .arg(boolean("physical", "Wait until the compacted revisions have been removed."))
 }
 
-/// Performs it.
+/// Runs the subcommand.
 pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let revision = only(flags, "compaction command needs 1 argument")?;
     let revision = go::parse_int(revision, 10).map_err(|reason| failed(ERROR, reason))?;

@@ -14,7 +14,7 @@ use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, valued, verb};
 use crate::go;
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     let all = boolean("cluster", "Use the endpoints of all members in the member list.");
     let stopped = valued(
@@ -27,7 +27,7 @@ pub(super) fn command() -> Command {
         .args([all, stopped])
 }
 
-/// Performs it.
+/// Runs the subcommand.
 pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     if let Some(root) = flags.text("data-dir") {
         return tidy(Path::new(root)).map_err(|reason| {
@@ -54,8 +54,8 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
     if failed { Err(Failure { code: ERROR, message: String::new() }) } else { Ok(()) }
 }
 
-/// Log and checkpoints have no free pages. All that a stopped member has to give back are the files that
-/// it left unfinished, which opening its directory removes.
+/// The WAL and checkpoints have no free pages. The only space to reclaim is in unfinished files, which
+/// opening the directory removes.
 pub(super) fn tidy(root: &Path) -> Result<(), String> {
     if !is_taken_over(root) {
         return Err("this is not a Quorra data directory; for etcd's data, use etcdutl".into());
@@ -63,7 +63,7 @@ pub(super) fn tidy(root: &Path) -> Result<(), String> {
     DataDir::open(root).map(drop).map_err(|error| error.to_string())
 }
 
-/// Asks the endpoint of a client.
+/// Defragments the client's endpoint.
 pub(super) fn defragment(client: &Client) -> Result<(), CallError> {
     let method = "etcdserverpb.Maintenance/Defragment";
     client.call(method, &DefragmentRequest {}, Kind::Write).map(|_: DefragmentResponse| ())

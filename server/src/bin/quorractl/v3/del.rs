@@ -1,4 +1,4 @@
-//! `del`: a key or a range of them. What it asks is also what stands in a transaction.
+//! `del`: deletes a key or a range. `txn` reuses its request parser.
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -13,10 +13,10 @@ use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, byte_verb};
 use crate::go;
 
-/// How long a whole range can be saved by Ctrl-C.
+/// The delay before a range is deleted, during which Ctrl-C cancels it.
 const REGRET: Duration = Duration::from_secs(2);
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     byte_verb("del", "Delete a key or a range of keys.", "KEY [RANGE_END]")
         .visible_alias("rm")
@@ -35,7 +35,7 @@ pub(super) fn command() -> Command {
         ])
 }
 
-/// Performs it.
+/// Runs the subcommand.
 pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let request = request(flags)?;
     let style = Style::of(flags)?;
@@ -45,7 +45,7 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
     style.print(&answer, out)
 }
 
-/// What flags and arguments ask for. Who gives an end, and does not say that it is one, is warned.
+/// Builds the request. A range end without `--range` causes a warning and a delay.
 pub(super) fn request(flags: &Flags<'_>) -> Result<DeleteRangeRequest, Failure> {
     let (key, range_end) = range::of("del", flags, 2)?;
     if let [first, end] = flags.byte_arguments().as_slice()

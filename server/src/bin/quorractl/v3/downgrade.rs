@@ -11,7 +11,7 @@ use super::{BAD_ARGUMENTS, failed};
 use crate::failure::Outcome;
 use crate::flags::{Flags, verb};
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     Command::new("downgrade")
         .about("Downgrade the cluster version to the previous etcd minor version.")
@@ -26,7 +26,7 @@ pub(super) fn command() -> Command {
         ])
 }
 
-/// Performs a verb below it.
+/// Runs a subcommand of this group.
 pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let wrong = |text| Err(failed(BAD_ARGUMENTS, text));
     let (action, done) = match path[1] {

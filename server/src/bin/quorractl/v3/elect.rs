@@ -1,4 +1,4 @@
-//! `elect`: stands for election until Ctrl-C, or tells who leads.
+//! `elect`: campaigns in an election until Ctrl-C, or observes its leader.
 
 use std::io::Write;
 use std::time::Duration;
@@ -16,10 +16,10 @@ use super::{BAD_ARGUMENTS, ERROR, failed};
 use crate::failure::Outcome;
 use crate::flags::{Flags, boolean, verb};
 
-/// How long a leader that vanishes is still one.
+/// The session's TTL: how long a crashed leader keeps the leadership.
 const TIME: Duration = Duration::from_secs(60);
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     verb("elect", "Campaign in an election, or observe it, until interrupted.", "NAME [PROPOSAL]")
         .arg(
@@ -31,7 +31,7 @@ pub(super) fn command() -> Command {
         )
 }
 
-/// Performs it.
+/// Runs the subcommand.
 pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let wrong = |text| Err(failed(BAD_ARGUMENTS, text));
     let style = Style::of(flags)?;
@@ -86,7 +86,7 @@ async fn observe(client: &Client, prefix: &str, style: Style, out: &mut dyn Writ
     }
 }
 
-/// Prints who leads, and whatever a leader says from then on.
+/// Prints the current leader, and each later leader or proclaimed value.
 async fn tell_leaders(client: &Client, prefix: &str, style: Style, out: &mut dyn Write) -> Outcome {
     loop {
         let leader = front(client, prefix).await?;
@@ -99,7 +99,7 @@ async fn tell_leaders(client: &Client, prefix: &str, style: Style, out: &mut dyn
                 style.print(&told, out)?;
                 WatchCreateRequest { key: watched, ..WatchCreateRequest::default() }
             }
-            // Whoever comes next leads: the next look will tell.
+            // There is no leader. Wait for any candidate, and then read again.
             None => WatchCreateRequest {
                 key: Bytes::copy_from_slice(prefix.as_bytes()),
                 range_end: prefix_end(prefix.as_bytes()).into(),

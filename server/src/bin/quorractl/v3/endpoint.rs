@@ -1,4 +1,4 @@
-//! `endpoint`: each of the endpoints by itself.
+//! `endpoint`: queries each endpoint separately.
 
 use std::io::{self, Write};
 use std::time::Instant;
@@ -17,7 +17,7 @@ use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, number, verb};
 use crate::go;
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     let all = boolean("cluster", "Use the endpoints of all members in the member list.");
     Command::new("endpoint")
@@ -40,10 +40,10 @@ pub(super) fn command() -> Command {
         ])
 }
 
-/// Performs a verb below it.
+/// Runs a subcommand of this group.
 pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let style = Style::of(flags)?;
-    // Who cannot log in there is a part of what is to be found out.
+    // `health` logs in per endpoint, because a failed login is part of its result.
     let client = match path[1] {
         "health" => Client::prepare(flags, out)?,
         _ => Client::open(flags, out)?,
@@ -93,7 +93,7 @@ pub(super) fn each(client: &Client, flags: &Flags<'_>) -> Result<Vec<Client>, Fa
     clients.collect::<Result<_, _>>().map_err(|reason| failed(ERROR, reason))
 }
 
-/// What the endpoints say, and the last one's reason that says nothing.
+/// Calls each endpoint in turn. Returns the responses, and the last error if any.
 fn ask_each<A>(
     clients: &[Client],
     what: &str,
@@ -121,7 +121,7 @@ struct Health {
     error: String,
 }
 
-/// Asks all of them at the same time.
+/// Checks all endpoints concurrently.
 fn health(clients: &[Client], style: Style, out: &mut dyn Write) -> Outcome {
     let mut found = wait(async {
         let mut asked = tokio::task::JoinSet::new();
@@ -137,8 +137,8 @@ fn health(clients: &[Client], style: Style, out: &mut dyn Write) -> Outcome {
     if healthy { Ok(()) } else { Err(failed(ERROR, "unhealthy cluster")) }
 }
 
-/// A read that a quorum must agree on; that nobody may see the key is as good an answer. Then
-/// whether any alarm is raised.
+/// Performs a linearizable read, for which "permission denied" also counts as healthy. Then checks for
+/// alarms.
 async fn health_of(client: Client) -> Health {
     let (limit, endpoint) = (client.command_timeout(), client.endpoints[0].clone());
     if let Err(error) = client.connect().await {
@@ -334,7 +334,7 @@ impl Statuses {
 fn status_row((endpoint, answer): &(Endpoint, StatusResponse)) -> Vec<String> {
     let id = header(answer.header.as_ref()).member_id;
     let size = |bytes: i64| go::humanize(u64::try_from(bytes).unwrap_or_default());
-    // An empty file has nothing that is not in use.
+    // A database of size zero has no unused space.
     let used = (answer.db_size_in_use.saturating_mul(100)).checked_div(answer.db_size);
     let downgrade = answer.downgrade_info.clone().unwrap_or_default();
     vec![

@@ -1,7 +1,7 @@
-//! `get`: a key or a range of them. What it asks is also what stands in a transaction.
+//! `get`: reads a key or a range. `txn` reuses its request parser.
 //!
-//! A long range is read in pages, all at the revision of the first: neither side ever holds the
-//! whole of it unless the form needs it. `--stream` lets the server send the parts by itself.
+//! A large range is read in pages, all at the first page's revision, so it is never held in memory at once
+//! unless the output format requires that. `--stream` uses `RangeStream` instead.
 
 use std::io::{self, Write};
 
@@ -20,7 +20,7 @@ use crate::flags::{Flags, boolean, byte_verb, number, valued};
 /// How many keys a page has.
 const PAGE: i64 = 1000;
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     byte_verb("get", "Print a key or a range of keys.", "KEY [RANGE_END]").args([
         valued(
@@ -58,14 +58,14 @@ pub(super) fn command() -> Command {
     ])
 }
 
-/// Performs it.
+/// Runs the subcommand.
 pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let request = request(flags)?;
     let mut style = Style::of(flags)?;
     let client = Client::open(flags, out)?;
     let is_range = !request.range_end.is_empty();
     style.values_only = flags.is_set("print-value-only");
-    // As in etcdctl what cannot be printed is asked for all the same.
+    // As in etcdctl, the request is sent even if the output format cannot print the result.
     let unprintable = match style.form {
         Form::Fields => None,
         _ if request.count_only => Some("--count-only is only for `--write-out=fields`"),
@@ -104,7 +104,7 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
     }
 }
 
-/// Adds a part of a range to those before it: the first has the header, the last says the rest.
+/// Appends a page, keeping the first page's header and the last page's `more`.
 fn append(whole: &mut RangeResponse, part: RangeResponse) {
     whole.header = whole.header.take().or(part.header);
     whole.kvs.extend(part.kvs);
@@ -112,7 +112,7 @@ fn append(whole: &mut RangeResponse, part: RangeResponse) {
     whole.count = whole.count.max(part.count);
 }
 
-/// What flags and arguments ask for.
+/// Builds the request from the flags and arguments.
 pub(super) fn request(flags: &Flags<'_>) -> Result<RangeRequest, Failure> {
     let (key, range_end) = range::of("get", flags, usize::MAX)?;
     let (keys_only, count_only) = (flags.is_set("keys-only"), flags.is_set("count-only"));
@@ -158,7 +158,7 @@ pub(super) fn request(flags: &Flags<'_>) -> Result<RangeRequest, Failure> {
     Ok(request)
 }
 
-/// Whether the keys come in their own order, and each that is counted is answered.
+/// Whether the request can be paginated: a range in key order, without revision filters or `count_only`.
 fn is_pageable(request: &RangeRequest) -> bool {
     let RangeRequest { min_mod_revision, max_mod_revision, .. } = *request;
     let RangeRequest { min_create_revision, max_create_revision, .. } = *request;
@@ -169,7 +169,7 @@ fn is_pageable(request: &RangeRequest) -> bool {
         && filters == [0; 4]
 }
 
-/// Reads a range page by page, each within the command's time.
+/// Reads a range page by page, each within the command timeout.
 pub(super) fn pages(
     ask: impl Fn(&RangeRequest) -> Result<RangeResponse, CallError>,
     mut request: RangeRequest,
@@ -197,7 +197,7 @@ pub(super) fn pages(
     }
 }
 
-/// Lets the server send the range as it likes.
+/// Reads the range with `RangeStream`, where the server chooses the chunks.
 fn stream(
     client: &Client,
     request: &RangeRequest,

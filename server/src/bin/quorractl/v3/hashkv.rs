@@ -1,4 +1,4 @@
-//! `hashkv`: etcdutl's verb, which tells of a file what `endpoint hashkv` tells of a member.
+//! `hashkv`: etcdutl's equivalent of `endpoint hashkv` for a snapshot file.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -12,7 +12,7 @@ use super::{ERROR, failed};
 use crate::failure::Outcome;
 use crate::flags::{Flags, number, verb};
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     verb("hashkv", "Print the hash of the key history in a snapshot file.", "FILE").arg(
         number("rev", "Hash the history up to this revision. 0 means the latest [default: 0].")
@@ -20,7 +20,7 @@ pub(super) fn command() -> Command {
     )
 }
 
-/// Performs it.
+/// Runs the subcommand.
 pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let arguments = flags.arguments();
     let [path] = arguments[..] else {

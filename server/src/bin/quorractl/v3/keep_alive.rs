@@ -1,5 +1,4 @@
-//! A lease that is kept alive: asked for again after a third of its time, at whichever endpoint
-//! answers, until it is gone.
+//! Keeps a lease alive by renewing it after a third of its TTL, at any endpoint that responds.
 //!
 //! A member that hangs must not cost the lease. So when a renewal is slow, another one begins at the next
 //! endpoint beside it, and the first response counts.
@@ -19,12 +18,12 @@ use super::client::{CallError, Client, Kind};
 
 /// How long the first renewal may take, before the lease's time is known.
 const FIRST: Duration = Duration::from_secs(5);
-/// After which pause a broken stream is begun anew.
+/// The pause before a broken stream is reopened.
 const PAUSE: Duration = Duration::from_millis(500);
 /// The longest wait before a renewal is also tried at the next endpoint.
 const PATIENCE_MAX: Duration = Duration::from_secs(1);
 
-/// A keep-alive stream, with the place of its endpoint.
+/// A keep-alive stream, with the index of its endpoint.
 type Stream = (usize, Call);
 
 struct Renewal {
@@ -34,7 +33,7 @@ struct Renewal {
     answer: LeaseKeepAliveResponse,
 }
 
-/// Renews a lease for as long as somebody waits for the renewals.
+/// Renews a lease for as long as the caller awaits `renewed` or `ended`.
 pub(super) struct KeepAlive {
     client: Client,
     lease: i64,
@@ -42,7 +41,7 @@ pub(super) struct KeepAlive {
     stream: Option<Stream>,
     attempts: JoinSet<Result<Option<Renewal>, CallError>>,
     next_attempt: Instant,
-    /// The place of the newest attempt's endpoint, unless an attempt has ended since.
+    /// The index of the newest attempt's endpoint, unless an attempt has ended since.
     silent: Option<usize>,
     needs_login: bool,
     /// A member has said that the lease does not exist.
@@ -53,7 +52,7 @@ pub(super) struct KeepAlive {
     due: Instant,
     /// When the lease counts as gone unless it is renewed.
     deadline: watch::Sender<Instant>,
-    /// That is this long before its end.
+    /// How long `deadline` precedes the lease's expiry.
     margin: Duration,
 }
 
@@ -90,7 +89,7 @@ impl KeepAlive {
         self.deadline.subscribe()
     }
 
-    /// Waits for the next renewal; none when the lease is gone. To stop waiting loses nothing.
+    /// Waits for the next renewal. Returns `None` when the lease is gone. Cancel-safe.
     pub(super) async fn renewed(&mut self) -> Option<LeaseKeepAliveResponse> {
         sleep_until(self.due).await;
         let deadline = *self.deadline.borrow();

@@ -1,4 +1,4 @@
-//! `lease`: promises of time that keys can be bound to.
+//! `lease`: grants, renews, inspects and revokes leases.
 
 use std::io::{self, Write};
 
@@ -17,7 +17,7 @@ use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, verb};
 use crate::go;
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     let keys = boolean("keys", "Also print the keys that are attached to the lease.");
     let once = boolean("once", "Renew the lease once and exit.");
@@ -30,7 +30,7 @@ pub(super) fn command() -> Command {
     ])
 }
 
-/// Performs a verb below it.
+/// Runs a subcommand of this group.
 pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let style = Style::of(flags)?;
     match path[1] {
@@ -69,7 +69,7 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
     }
 }
 
-/// As etcdctl's exit code has it, what fails here is the connection.
+/// Reports the error with `BAD_CONNECTION`, which is etcdctl's exit code here.
 fn connection(error: CallError) -> Failure {
     Failure::of_call(&error, BAD_CONNECTION, "")
 }
@@ -125,7 +125,7 @@ fn keep_alive(flags: &Flags<'_>, style: Style, out: &mut dyn Write) -> Outcome {
     Ok(())
 }
 
-/// The header's fields among those of the answer, as in etcd's client.
+/// The header's fields among those of the response, as in etcd's client.
 fn object(header: Option<&ResponseHeader>) -> Object {
     header.map_or_else(Object::default, |header| Object::extending(header))
 }

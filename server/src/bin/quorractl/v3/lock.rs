@@ -20,7 +20,7 @@ const TTL: i64 = 10;
 /// The longest time between SIGTERM and SIGKILL.
 const GRACE_MAX: Duration = Duration::from_secs(5);
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     byte_verb(
         "lock",
@@ -46,7 +46,7 @@ pub(super) fn command() -> Command {
     )
 }
 
-/// Performs it.
+/// Runs the subcommand.
 pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let arguments = Vec::from_iter(flags.byte_arguments().into_iter().map(OsStr::from_bytes));
     let Some((name, command)) = arguments.split_first() else {

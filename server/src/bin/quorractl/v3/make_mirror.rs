@@ -1,4 +1,4 @@
-//! `make-mirror`: copies keys into another cluster, and goes on with every change.
+//! `make-mirror`: copies keys to another cluster, and then mirrors every change.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -23,13 +23,13 @@ use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, number, valued, verb};
 use crate::password;
 
-/// The most that is copied in one transaction: the other side takes no long ones.
+/// The limits of one transaction, which must stay within the destination's.
 const OPERATIONS_MAX: i64 = 128;
 const TRANSACTION_BYTES_MAX: usize = 512 << 10;
-/// How often it is told how many changes were copied.
+/// How often the number of copied changes is printed.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     verb(
         "make-mirror",
@@ -81,7 +81,7 @@ pub(super) fn command() -> Command {
     .after_help("The number of mirrored changes is printed every 30 seconds.")
 }
 
-/// Performs it.
+/// Runs the subcommand.
 pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let destination = only(flags, "make-mirror takes one destination argument")?;
     let prefix = flags.text("prefix").unwrap_or_default();
@@ -115,7 +115,7 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
     };
     let (key, range_end) = (Bytes::from(key), Bytes::from(range_end));
     let mut next = match flags.number("rev") {
-        // From the first on there is nothing that was there before.
+        // A start revision above 1 skips the initial copy.
         revision @ 2.. => revision,
         _ => {
             let request = RangeRequest {
@@ -173,19 +173,19 @@ fn open_destination(
 struct Mirror<'a> {
     destination: Client,
     prefix: &'a [u8],
-    /// What stands there instead of the prefix.
+    /// The prefix that replaces `prefix` at the destination.
     other: &'a [u8],
     operations_max: i64,
     /// Operations of the next transaction.
     waiting: Vec<RequestOp>,
     waiting_bytes: usize,
     copied: u64,
-    /// When to tell the number next.
+    /// When the next progress report is due.
     report: Instant,
 }
 
 impl Mirror<'_> {
-    /// Copies all keys as they were at one revision, and says which.
+    /// Copies all keys at one revision, and returns that revision.
     fn copy_all(
         &mut self,
         source: &Client,
@@ -238,7 +238,7 @@ impl Mirror<'_> {
         }
     }
 
-    /// What happened in one transaction here happens in one there, unless it is too long.
+    /// Applies the events of each source revision in one transaction, unless they exceed its limits.
     fn copy(&mut self, events: Vec<Event>) -> Outcome {
         let mut revision = 0;
         for event in events {
@@ -264,7 +264,7 @@ impl Mirror<'_> {
         self.add(RequestOpKind::Put(PutRequest { key, value, ..PutRequest::default() }))
     }
 
-    /// The key's name there.
+    /// The key at the destination.
     fn renamed(&self, key: &[u8]) -> Bytes {
         let rest = key.strip_prefix(self.prefix).expect("only such keys were asked for");
         let mut renamed = BytesMut::from(self.other);

@@ -1,4 +1,4 @@
-//! `member`: who belongs to the cluster.
+//! `member`: manages the cluster's membership.
 
 use std::io::{self, Write};
 
@@ -18,7 +18,7 @@ use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, valued, verb};
 use crate::go;
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     let peer_urls = || {
         valued(
@@ -57,7 +57,7 @@ pub(super) fn command() -> Command {
         .subcommands(super::replace::commands())
 }
 
-/// Performs a verb below it.
+/// Runs a subcommand of this group.
 pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     match path[1] {
         "replace" => return super::replace::replace(flags, out),
@@ -76,7 +76,7 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
     }
 }
 
-/// Asks for the list: the cluster's, or an endpoint's own.
+/// Lists the members. With `serializable`, the list is the endpoint's local view.
 pub(super) fn listed(client: &Client, serializable: bool) -> Result<MemberListResponse, CallError> {
     let request = MemberListRequest { linearizable: !serializable };
     client.call("etcdserverpb.Cluster/MemberList", &request, Kind::Read)
@@ -142,7 +142,7 @@ fn peer_urls<'a>(flags: &Flags<'a>) -> Result<&'a str, Failure> {
     urls.ok_or_else(|| failed(BAD_ARGUMENTS, "member peer urls not provided"))
 }
 
-/// What stands between commas. Each must be a URL before the cluster is asked.
+/// Splits a comma-separated list of URLs, and validates each.
 pub(super) fn checked(text: &str) -> Result<Vec<String>, Failure> {
     for url in text.split(',') {
         let (scheme, _) = url.trim().split_once(':').unwrap_or_default();
@@ -194,7 +194,7 @@ fn change(verb: &str, style: Style, flags: &Flags<'_>, out: &mut dyn Write) -> O
     style.print(&Changed { id, done, answer }, out)
 }
 
-/// Only in answers about members does `--hex` count for JSON (as in etcdctl).
+/// As in etcdctl, `--hex` affects the JSON of member responses only.
 fn json(answer: &dyn Declared, style: Style) -> String {
     go::json(&Json(answer, if style.hexadecimal { Dialect::EtcdctlHex } else { Dialect::Etcdctl }))
 }

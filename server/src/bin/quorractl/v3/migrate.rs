@@ -1,7 +1,7 @@
-//! `migrate`: etcdutl's verb, which makes a stopped member's files fit for another cluster version.
+//! `migrate`: etcdutl's subcommand, which makes a stopped member's files fit for another cluster version.
 //!
-//! Log and checkpoints have one format whatever that version is. So a playbook's step is checked as etcdutl
-//! checks it, and nothing is rewritten.
+//! Quorra's WAL and checkpoint formats do not depend on that version. So the arguments are validated as in
+//! etcdutl, which keeps playbooks working, and nothing is rewritten.
 
 use std::io::Write;
 use std::path::Path;
@@ -14,7 +14,7 @@ use crate::flags::{Flags, boolean, valued, verb};
 
 const OLDEST: (u64, u64) = (3, 5);
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     verb("migrate", "Check a stopped member's data for another etcd version.", "").args([
         valued("data-dir", "Data directory of the stopped member. This flag is required.")
@@ -28,7 +28,7 @@ pub(super) fn command() -> Command {
     ])
 }
 
-/// Performs it.
+/// Runs the subcommand.
 pub(super) fn run(_: &[&str], flags: &Flags<'_>, _: &mut dyn Write) -> Outcome {
     let required = |name: &str| {
         flags.text(name).ok_or_else(|| failed(ERROR, format!("required flag(s) {name:?} not set")))

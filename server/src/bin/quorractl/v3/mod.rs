@@ -1,8 +1,7 @@
-//! The verbs of etcdctl 3.7: same flags, same output, same exit codes, over gRPC.
+//! The subcommands of etcdctl 3.7: same flags, same output, same exit codes, over gRPC.
 //!
-//! Each file below is a verb, or a group of them: its command line, what it asks, and how the
-//! answer looks. [`VERBS`] lists them; [`client`] is how all of them reach the cluster, and
-//! [`mod@print`] how answers are printed.
+//! Each subcommand or group has a module with its flags, requests and output. [`VERBS`] lists them,
+//! [`client`] connects to the cluster, and [`mod@print`] formats responses.
 
 mod alarm;
 mod auth;
@@ -79,13 +78,13 @@ pub(crate) const EXIT_CODES: [(u8, &str); 6] = [
     (BAD_ARGUMENTS, "The arguments are invalid."),
 ];
 
-/// Performs a verb: its name, and that of the verb below it if there is one.
+/// Runs the subcommand at a path of names, such as `member list`.
 type Run = fn(&[&str], &Flags<'_>, &mut dyn Write) -> Outcome;
 
-/// How a verb's command line looks, and what performs it.
+/// The functions that declare and run a subcommand.
 type Verb = (fn() -> Command, Run);
 
-/// All of them.
+/// All v3 subcommands.
 const VERBS: &[Verb] = &[
     (alarm::command, alarm::run),
     (auth::command, auth::run),
@@ -120,24 +119,24 @@ const VERBS: &[Verb] = &[
     (watch::command, watch::run),
 ];
 
-/// The verbs.
+/// Declares the subcommands.
 pub(crate) fn commands() -> Vec<Command> {
     VERBS.iter().map(|(command, _)| command()).collect()
 }
 
-/// Performs a verb: its name, and that of the verb below it if there is one.
+/// Runs the subcommand at a path of names, such as `member list`.
 pub(crate) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let verb = VERBS.iter().find(|(command, _)| command().get_name() == path[0]);
     let (_, run) = verb.expect("clap takes only the verbs above");
     run(path, flags, out)
 }
 
-/// A failure with etcdctl's word before it.
+/// A failure with etcdctl's `Error:` prefix.
 fn failed(code: u8, error: impl std::fmt::Display) -> Failure {
     Failure::new(code, format!("Error: {error}"))
 }
 
-/// The only argument of a verb, or etcdctl's complaint.
+/// The only argument of a subcommand, or etcdctl's complaint.
 fn only<'a>(flags: &Flags<'a>, complaint: &str) -> Result<&'a str, Failure> {
     match flags.arguments().as_slice() {
         [argument] => Ok(argument),
@@ -145,7 +144,7 @@ fn only<'a>(flags: &Flags<'a>, complaint: &str) -> Result<&'a str, Failure> {
     }
 }
 
-/// Refuses arguments where a verb takes none.
+/// Refuses arguments where a subcommand takes none.
 fn none(flags: &Flags<'_>, complaint: &str) -> Outcome {
     match flags.arguments().is_empty() {
         true => Ok(()),

@@ -1,4 +1,4 @@
-//! `move-leader`: hands leadership over to another member.
+//! `move-leader`: transfers leadership to another member.
 
 use std::io::{self, Write};
 
@@ -15,14 +15,14 @@ use crate::failure::Outcome;
 use crate::flags::{Flags, verb};
 use crate::go;
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     verb("move-leader", "Transfer leadership to another member.", "MEMBER_ID").after_help(
         "The current leader must be among the --endpoints. MEMBER_ID is in hexadecimal.",
     )
 }
 
-/// Performs it.
+/// Runs the subcommand.
 pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let target = go::parse_uint(only(flags, "move-leader command needs 1 argument")?, 16);
     let target = target.map_err(|reason| failed(BAD_ARGUMENTS, reason))?;

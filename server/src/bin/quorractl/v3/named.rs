@@ -1,4 +1,4 @@
-//! What the verbs about users and roles share.
+//! What the subcommands about users and roles share.
 
 use std::io;
 
@@ -9,7 +9,7 @@ use super::client::{CallError, Client, Kind};
 use super::print::{Fields, Out, Printable, Style};
 use crate::go;
 
-/// Every change is answered as this one is: with a header and nothing else.
+/// Every auth write responds with only a header, so one type decodes them all.
 type Acknowledgement = AuthEnableResponse;
 
 /// Calls a method of the service `Auth` that changes something.
@@ -21,7 +21,7 @@ pub(super) fn change(
     client.call(&format!("etcdserverpb.Auth/{method}"), request, Kind::Write)
 }
 
-/// Calls one that does not.
+/// Calls a read-only method of the `Auth` service.
 pub(super) fn query<A: Message + Default>(
     client: &Client,
     method: &str,
@@ -30,9 +30,9 @@ pub(super) fn query<A: Message + Default>(
     client.call(&format!("etcdserverpb.Auth/{method}"), request, Kind::Read)
 }
 
-/// Something was done: what people are told of it.
+/// The printable result of an auth write.
 pub(super) struct Done {
-    /// A line.
+    /// The message for the simple output format.
     pub(super) text: String,
     /// Only a header.
     pub(super) answer: Acknowledgement,

@@ -1,4 +1,4 @@
-//! `put`: a key's value. What it asks is also what stands in a transaction.
+//! `put`: sets a key's value. `txn` reuses its request parser.
 
 use std::io::{self, Read, Write};
 
@@ -12,7 +12,7 @@ use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, byte_verb, valued};
 use crate::go;
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     byte_verb("put", "Set the value of a key.", "KEY [VALUE]")
         .visible_alias("set")
@@ -32,7 +32,7 @@ pub(super) fn command() -> Command {
         )
 }
 
-/// Performs it.
+/// Runs the subcommand.
 pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let request = request(flags, Some(&mut io::stdin()))?;
     let style = Style::of(flags)?;
@@ -41,8 +41,7 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
     style.print(&answer, out)
 }
 
-/// What flags and arguments ask for. A value that is missing is read from the input, if there is
-/// one.
+/// Builds the request. Without a value argument, the value is read from `input`.
 pub(super) fn request(
     flags: &Flags<'_>,
     input: Option<&mut dyn Read>,

@@ -1,4 +1,4 @@
-//! The keys that arguments and flags name: one, a range, a prefix, all from one on.
+//! Builds key ranges from the arguments, `--prefix` and `--from-key`.
 
 use bytes::Bytes;
 
@@ -7,7 +7,7 @@ use crate::failure::{Failure, Outcome};
 use crate::flags::Flags;
 use crate::go;
 
-/// The first key, and where the range ends: empty for one key, a zero byte for all behind.
+/// Returns `key` and `range_end`. The end is empty for a single key, and a zero byte for an unbounded range.
 pub(super) fn of(
     verb: &str,
     flags: &Flags<'_>,
@@ -37,7 +37,7 @@ pub(super) fn of(
     }
     let (key, end) = match end {
         Some(end) => (key, end.to_vec()),
-        // All keys: an empty one is not before any.
+        // An empty key is invalid, so the range of all keys starts at a zero byte.
         None if (prefix || from_key) && key.is_empty() => (&b"\0"[..], b"\0".to_vec()),
         None if prefix => (key, prefix_end(key)),
         None if from_key => (key, b"\0".to_vec()),
@@ -46,7 +46,7 @@ pub(super) fn of(
     Ok((Bytes::copy_from_slice(key), end.into()))
 }
 
-/// The first key behind all that begin with a prefix; a zero byte if there is none.
+/// The `range_end` for a prefix, or a zero byte if the range has no upper bound.
 pub(crate) fn prefix_end(prefix: &[u8]) -> Vec<u8> {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {
@@ -58,7 +58,7 @@ pub(crate) fn prefix_end(prefix: &[u8]) -> Vec<u8> {
     vec![0]
 }
 
-/// Whether `--consistency` asks for an answer from the local store.
+/// Whether `--consistency` asks for a response from the local store.
 pub(super) fn is_serializable(flags: &Flags<'_>) -> Result<bool, Failure> {
     match flags.text("consistency").unwrap_or("l") {
         "l" => Ok(false),

@@ -14,7 +14,7 @@ use super::{BAD_ARGUMENTS, BAD_CONNECTION, BAD_FEATURE, ERROR, failed, only};
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, valued, verb};
 
-/// The verbs.
+/// Declares the subcommands.
 pub(super) fn commands() -> [Command; 2] {
     let about = "Replace a member: add a learner, wait until it has started, and promote it. The old \
                  member is removed first if it is down, and otherwise last. After an interruption, run \

@@ -18,7 +18,7 @@ use super::{BAD_ARGUMENTS, failed, none, only};
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, verb};
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     let prefix = || boolean("prefix", "Apply to all keys that have the prefix KEY.");
     let from_key = || {
@@ -43,7 +43,7 @@ pub(super) fn command() -> Command {
     ])
 }
 
-/// Performs a verb below it.
+/// Runs a subcommand of this group.
 pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let style = Style::of(flags)?;
     let name =

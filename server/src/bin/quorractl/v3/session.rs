@@ -1,8 +1,7 @@
-//! Queues for a name: whoever came first has the lock, or leads.
+//! The queue behind `lock` and `elect`. The earliest entry holds the lock, or is the leader.
 //!
-//! A place in the queue is a key below the name, bound to a lease that is kept alive; who came
-//! before stands in its revision. This is the layout of etcd's own clients, so that all of them
-//! stand in one queue.
+//! Each place in the queue is a key under the name, attached to a lease that is kept alive, and ordered by
+//! create revision. etcd's clients use the same layout, so they share the queue with quorractl.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -36,14 +35,14 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Why a place is lost whose key no longer exists.
 pub(super) const KEY_GONE: &str = "its lease has ended, or its key was deleted";
 
-/// Ctrl-C, and the system's word to end.
+/// SIGINT and SIGTERM.
 pub(super) struct Interrupts {
     interrupt: Signal,
     terminate: Signal,
 }
 
 impl Interrupts {
-    /// From now on neither ends the program by itself.
+    /// Installs handlers, so that neither signal terminates the process.
     pub(super) fn catch() -> Result<Self, Failure> {
         let interrupt = signal(SignalKind::interrupt())?;
         Ok(Self { interrupt, terminate: signal(SignalKind::terminate())? })
@@ -65,18 +64,17 @@ pub(super) struct Place {
     prefix: String,
     /// The key.
     pub(super) key: Bytes,
-    /// When it was taken.
+    /// The key's create revision.
     pub(super) revision: i64,
-    /// The revision at which it was found to be the first: when it was taken, if it was then. Each
-    /// earlier holder's key was deleted by then, so it is higher than theirs.
+    /// The revision at which the key was seen to be first, or its create revision if the queue was empty.
+    /// Every earlier holder's key was deleted by then, so this is higher than theirs.
     pub(super) reached: i64,
     /// The queue was empty when it was taken.
     was_first: bool,
 }
 
 impl Place {
-    /// Takes the last place in the queue for a name. Without renewals it is free again after that
-    /// time.
+    /// Joins the queue for `name`, with a lease whose TTL is `time`.
     pub(super) async fn take(
         client: &Client,
         (name, value): (&str, &str),
@@ -88,7 +86,8 @@ impl Place {
             place = &mut taken => return Ok(place?),
             () = interrupts.next() => {}
         }
-        // A key that is already on its way would block others for the whole time.
+        // A put that is already in flight would block other clients for the whole TTL, so try to remove the
+        // key.
         if let Ok(Ok(mut place)) = timeout(PAUSE, taken).await {
             let _gone = place.leave().await;
         }
@@ -132,10 +131,10 @@ impl Place {
         })
     }
 
-    /// Waits until all have gone who came before.
+    /// Waits until all earlier keys are deleted.
     ///
     /// # Errors
-    /// Our own place is gone: its lease was not renewed in time.
+    /// If a request fails, or this place's lease has expired or its key was deleted.
     pub(super) async fn reach_front(&mut self) -> Result<RangeResponse, Failure> {
         let expired = || failed(ERROR, "mutex: session is expired");
         // The grant's response may have been late, so only a renewal shows how long the lease lasts.
@@ -189,7 +188,7 @@ impl Place {
             Ok(left) => Ok(left.deleted > 0),
             // A client's limit can refuse the deletion, but not a revocation.
             Err(error) => {
-                // Or that member hangs.
+                // The member may also be hanging, so try another one.
                 self.client.pass_over(asked);
                 self.lease.revoke().await.map(|()| true).or(Err(error))
             }

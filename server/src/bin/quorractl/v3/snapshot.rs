@@ -24,7 +24,7 @@ use crate::go;
 const DEFAULT_NAME: &str = "default";
 const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     let restore = verb(
         "snapshot restore",
@@ -116,7 +116,7 @@ pub(super) fn command() -> Command {
     ])
 }
 
-/// Performs a verb below it.
+/// Runs a subcommand of this group.
 pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let arguments = flags.arguments();
     match (path[1], arguments.as_slice()) {
@@ -150,7 +150,7 @@ fn save(path: &str, flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
         return Err(failed(INTERRUPTED, format!("{text} [{names}]")));
     }
     wait(client.connect()).map_err(|error| Failure::of_call(&error, INTERRUPTED, ""))?;
-    // Unlike other commands it takes as long as it must, unless the flag is given.
+    // Unlike other subcommands, this has no timeout unless `--command-timeout` is set.
     let limit = flags.duration_or("command-timeout", "COMMAND_TIMEOUT", Duration::MAX);
     let limit = limit.map_err(|reason| failed(ERROR, reason))?;
     let version = publish(path, out, |file| receive(&client, file, Path::new(path), limit))?;
@@ -199,7 +199,7 @@ fn publish<T>(
     }
     let target = Path::new(path);
     AtomicFile::remove_abandoned(target);
-    // Whoever reads it reads all keys. The error is etcdctl's.
+    // The file contains all keys, so only its owner may read it. The error text is etcdctl's.
     let new = AtomicFile::create(target, 0o600).map_err(|error| {
         let reason = go::system_error(&error);
         failed(INTERRUPTED, format!("could not open {path}.part (open {path}.part: {reason})"))
@@ -215,7 +215,7 @@ fn unwritten(path: &Path, error: &io::Error) -> Failure {
     failed(INTERRUPTED, format!("could not write {} ({reason})", path.display()))
 }
 
-/// Writes what the member sends, and says of which release it is.
+/// Streams the snapshot into `file`, and returns the server's version.
 fn receive(
     client: &Client,
     mut file: &File,
@@ -226,7 +226,7 @@ fn receive(
     let (mut bytes, mut version) = (0, String::new());
     let streamed = wait(client.within(limit, async {
         let mut call = client.stream("etcdserverpb.Maintenance/Snapshot", &[]).await?;
-        // An error here is told again by the answer.
+        // A send error also surfaces when the response is read.
         let _over = call.send(&SnapshotRequest {}, true);
         while let Some(part) = call.next::<SnapshotResponse>().await.map_err(CallError::Refused)? {
             if let Err(error) = file.write_all(&part.blob) {
@@ -238,7 +238,7 @@ fn receive(
         Ok(Ok(()))
     }));
     streamed.map_err(lost)?.map_err(|error| unwritten(path, &error))?;
-    // Pages, and a checksum behind them.
+    // A complete snapshot is a multiple of 512 bytes, followed by a SHA-256.
     match bytes % 512 == 32 {
         true => Ok(version),
         false => Err(failed(INTERRUPTED, format!("sha256 checksum not found [bytes: {bytes}]"))),
@@ -305,7 +305,7 @@ fn restored(path: &str, flags: &Flags<'_>) -> Outcome {
     let bump_revision = u64::try_from(flags.number("bump-revision"))
         .map_err(|_| failed(BAD_ARGUMENTS, "--bump-revision must not be negative"))?;
     if (bump_revision > 0) != flags.is_set("mark-compacted") {
-        // Its name is wrong in etcdutl, too.
+        // etcdutl's message also misnames `--bump-revision`.
         return Err(failed(BAD_ARGUMENTS, "--mark-compacted required if --revision-bump > 0"));
     }
     let text = |name, default: &str| flags.text(name).unwrap_or(default).to_string();

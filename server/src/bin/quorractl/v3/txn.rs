@@ -16,7 +16,7 @@ use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, verb};
 use crate::go;
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     verb("txn", "Read a transaction from stdin, and apply it atomically.", "")
         .arg(boolean("interactive", "Prompt for each part of the transaction.").short('i'))
@@ -33,7 +33,7 @@ pub(super) fn command() -> Command {
         )
 }
 
-/// Performs it.
+/// Runs the subcommand.
 pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     none(flags, "txn command does not accept argument")?;
     let style = Style::of(flags)?;
@@ -83,7 +83,7 @@ fn comparison(line: &str) -> Result<Compare, Failure> {
     let wrong = |text: String| failed(INVALID_INPUT, text);
     let malformed = || wrong(format!("malformed comparison: {line}"));
     let (target, rest) = line.split_once('(').ok_or_else(malformed)?;
-    // What was understood of it is told as well.
+    // The error includes the parts that were parsed.
     let got = |key: &[u8], operator: &str| {
         let (key, value) = (go::quote(key), go::quote(b""));
         wrong(format!("malformed comparison: {line}; got {target}({key}) {operator} {value}"))
@@ -179,8 +179,8 @@ impl Printable for TxnResponse {
     }
 }
 
-/// The words of a line, as etcdctl splits it: quoted ones keep their spaces. `None` if what stands
-/// between double quotes is no string of Go's.
+/// Splits a line into words as etcdctl does, keeping spaces within quotes. `None` if a double-quoted word is
+/// not a valid Go string.
 pub(super) fn words(line: &str) -> Option<Vec<String>> {
     let mut words = Vec::new();
     let mut rest = line.trim_start();

@@ -1,4 +1,4 @@
-//! `user`: who can be asked for.
+//! `user`: manages v3 users and their roles.
 
 use std::io::{self, Write};
 
@@ -17,7 +17,7 @@ use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, valued, verb};
 use crate::password;
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     let interactive = || {
         boolean(
@@ -51,7 +51,7 @@ pub(super) fn command() -> Command {
     ])
 }
 
-/// Performs a verb below it.
+/// Runs a subcommand of this group.
 pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let style = Style::of(flags)?;
     let name =

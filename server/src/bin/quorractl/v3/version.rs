@@ -8,17 +8,17 @@ use quorra_net::api::VERSION;
 use crate::failure::Outcome;
 use crate::flags::{Flags, verb};
 
-/// The release of etcdctl whose verbs these are.
+/// The release of etcdctl whose subcommands these are.
 const API_VERSION: &str = "3.7";
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     verb("version", "Print the version of quorractl.", "")
 }
 
-/// Performs it.
+/// Runs the subcommand.
 pub(super) fn run(_: &[&str], _: &Flags<'_>, out: &mut dyn Write) -> Outcome {
-    // Scripts look for the line of the program whose place it takes.
+    // When installed as etcdctl or etcdutl, print that tool's version line, which scripts parse.
     match quorra::program::etcd_name() {
         Some(name) => writeln!(out, "{name} version: {VERSION}")?,
         None => writeln!(out, "quorractl version: {}", env!("CARGO_PKG_VERSION"))?,

@@ -19,7 +19,7 @@ use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, boolean, byte_verb, number};
 use crate::go;
 
-/// The verb.
+/// Declares the subcommand.
 pub(super) fn command() -> Command {
     let usage = "[KEY [RANGE_END]] [-- COMMAND [ARGUMENT]...]";
     byte_verb("watch", "Print the changes of a key or a range of keys until interrupted.", usage)
@@ -50,7 +50,7 @@ struct Wanted {
     command: Vec<String>,
 }
 
-/// Performs it.
+/// Runs the subcommand.
 pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     if let (None, Some(end)) = (flags.variable("WATCH_KEY"), flags.variable("WATCH_RANGE_END")) {
         let end = go::quote(end.as_bytes());
@@ -77,7 +77,7 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
     }
 }
 
-/// A whole stream that is refused ends each of its watches.
+/// Represents a rejected stream as the cancellation of all its watches.
 fn refused(error: &CallError) -> WatchResponse {
     let cancel_reason = error.to_string();
     WatchResponse { canceled: true, watch_id: -1, cancel_reason, ..WatchResponse::default() }
@@ -85,7 +85,7 @@ fn refused(error: &CallError) -> WatchResponse {
 
 const END_WITH_PREFIX: &str = "`range_end` and `--prefix` are mutually exclusive";
 
-/// What flags and arguments ask for; `dangling` if they end with a separator.
+/// Builds the watch from the flags and arguments. `dangling` means that they end with `--`.
 fn wanted(flags: &Flags<'_>, dangling: bool) -> Result<Wanted, String> {
     let command: Vec<_> = flags.texts("command").into_iter().map(str::to_string).collect();
     let mut arguments = flags.byte_arguments();
@@ -121,7 +121,7 @@ fn wanted(flags: &Flags<'_>, dangling: bool) -> Result<Wanted, String> {
     Ok(Wanted { request, command })
 }
 
-/// Takes watches line by line, and prints what all of them tell.
+/// Interactive mode: reads commands from stdin, and prints the responses of all watches.
 fn converse(client: &Client, flags: &Flags<'_>, style: Style, out: &mut dyn Write) -> Outcome {
     enum Happened {
         Line(io::Result<Option<String>>),
@@ -158,7 +158,7 @@ fn converse(client: &Client, flags: &Flags<'_>, style: Style, out: &mut dyn Writ
     }
 }
 
-/// What a line of the input asks for, if it is a watch; what cannot be understood is said.
+/// Handles one line of interactive input, and returns the watch that it requests, if any.
 fn heard(line: &str, flags: &Flags<'_>, watches: &mut Watches) -> Result<Option<Wanted>, Failure> {
     let invalid = |reason: &str| eprintln!("Invalid command {line} ({reason})");
     let words = words(line).ok_or_else(|| failed(INVALID_INPUT, "unbalanced or invalid quotes"))?;
@@ -175,7 +175,7 @@ fn heard(line: &str, flags: &Flags<'_>, watches: &mut Watches) -> Result<Option<
                 .map_err(|error| Failure { code: BAD_ARGUMENTS, message: error.to_string() })?;
             match wanted(&flags.with(&matches), dangling) {
                 Ok(wanted) => return Ok(Some(wanted)),
-                // etcdctl goes on behind this one alone.
+                // This is the only argument error after which etcdctl continues.
                 Err(reason) if reason == END_WITH_PREFIX => invalid(&reason),
                 Err(reason) => return Err(failed(BAD_ARGUMENTS, reason)),
             }
@@ -185,7 +185,7 @@ fn heard(line: &str, flags: &Flags<'_>, watches: &mut Watches) -> Result<Option<
     Ok(None)
 }
 
-/// Prints what a watch tells, and runs its command for each event.
+/// Prints a watch response, and runs the command for each event.
 fn print(told: &WatchResponse, command: &[String], style: Style, out: &mut dyn Write) -> Outcome {
     if told.canceled {
         eprintln!("watch was canceled ({})", reason(told));
@@ -201,7 +201,7 @@ fn print(told: &WatchResponse, command: &[String], style: Style, out: &mut dyn W
         let pair = event.kv.clone().unwrap_or_default();
         let status = Process::new(program)
             .args(arguments)
-            // Or it would take the next lines of -i.
+            // Otherwise the command would consume the input of `--interactive`.
             .stdin(Stdio::null())
             .env("ETCD_WATCH_REVISION", revision.to_string())
             .env("ETCD_WATCH_EVENT_TYPE", go::quote(kind(event).as_bytes()))

@@ -1,5 +1,5 @@
-//! Watches on one stream, which outlive it: whenever it breaks, each goes on at another endpoint
-//! behind the last event that it has told.
+//! Multiplexes watches on one stream. If the stream breaks, each watch resumes at another endpoint, after the
+//! last event that it delivered.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use super::client::{CallError, Client};
 
-/// After which pause a broken stream is begun anew.
+/// The pause before a broken stream is reopened.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// The ID in the response to a progress request.
@@ -25,7 +25,7 @@ pub(super) struct Watches {
     client: Client,
     /// None before the first watch, and when it broke.
     call: Option<Call>,
-    /// The place of its endpoint.
+    /// The index of the stream's endpoint.
     at: usize,
     /// The watches that were confirmed on it.
     created: BTreeSet<i64>,
@@ -34,9 +34,9 @@ pub(super) struct Watches {
     /// By their ids; `start_revision` is the next that is wanted.
     watches: BTreeMap<i64, WatchCreateRequest>,
     last_id: i64,
-    /// Whether to ask how far they are as soon as there is a stream.
+    /// A progress request is waiting for a stream.
     curious: bool,
-    /// Whether they end when nobody leads.
+    /// Whether the watches fail when the cluster has no leader.
     needs_leader: bool,
     /// The token was rejected, or may have ended with the last stream.
     needs_login: bool,
@@ -45,7 +45,7 @@ pub(super) struct Watches {
 }
 
 impl Watches {
-    /// None yet.
+    /// Creates an empty set of watches.
     pub(super) fn new(client: &Client) -> Self {
         let (client, watches) = (client.clone(), BTreeMap::new());
         Self {
@@ -63,7 +63,7 @@ impl Watches {
         }
     }
 
-    /// None yet; they end when nobody leads.
+    /// Like `new`, but the watches fail when the cluster has no leader.
     pub(super) fn under_leader(client: &Client) -> Self {
         Self { needs_leader: true, ..Self::new(client) }
     }
@@ -83,24 +83,24 @@ impl Watches {
         self.last_id
     }
 
-    /// Asks how far all watches have come.
+    /// Requests a progress notification for all watches.
     pub(super) fn ask_progress(&mut self) {
         self.curious = self.call.is_none();
         self.send(WatchRequestKind::Progress(WatchProgressRequest {}));
     }
 
-    /// A stream that cannot be written to says why when it is read.
+    /// Sends a request. Errors are ignored, because the next read reports them.
     fn send(&mut self, request: WatchRequestKind) {
         if let Some(call) = &mut self.call {
             let _over = call.send(&WatchRequest { request: Some(request) }, false);
         }
     }
 
-    /// Waits for what the next watch has to tell: its id (-1 is all of them), and events, progress
-    /// or its end. To stop waiting loses nothing.
+    /// Waits for the next events, progress notification or cancellation, with the watch's ID (-1 for all
+    /// watches). Cancel-safe.
     ///
     /// # Errors
-    /// The server takes no watches of this client.
+    /// If the login or the stream fails and is not retried.
     pub(super) async fn next(&mut self) -> Result<(i64, WatchResponse), CallError> {
         loop {
             if self.watches.is_empty() {
@@ -175,7 +175,8 @@ impl Watches {
         !(is_final(status) || self.needs_leader && is_leaderless(status))
     }
 
-    /// Notes how far a watch has come. That it has begun is no news.
+    /// Reassembles fragments, and advances the watch's resume revision. If watches resume, a bare creation
+    /// response is dropped.
     fn follow(&mut self, mut told: WatchResponse) -> Option<(i64, WatchResponse)> {
         let id = told.watch_id;
         let revision = told.header.as_ref().map_or(0, |header| header.revision);
@@ -206,12 +207,12 @@ impl Watches {
     }
 }
 
-/// Whether another endpoint would say the same.
+/// Whether retrying at another endpoint would fail in the same way.
 fn is_final(status: &Status) -> bool {
     !matches!(status.code, Code::Unavailable | Code::Internal | Code::Canceled)
 }
 
-/// Whether it says that nobody leads.
+/// Whether the status is "no leader".
 fn is_leaderless(status: &Status) -> bool {
     Cause::of(status) == Cause::NoLeader
 }

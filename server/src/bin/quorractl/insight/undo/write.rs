@@ -273,7 +273,7 @@ fn guarded(step: &Reversal) -> TxnRequest {
     bulk_txn::if_key_at(step.key.clone().into(), step.now, operation(step))
 }
 
-/// Parts of what is to be done that a transaction can hold.
+/// Splits the steps into batches that each fit in one transaction.
 fn batches(steps: &[Reversal]) -> Vec<&[Reversal]> {
     let (mut batches, mut rest) = (Vec::new(), steps);
     while !rest.is_empty() {

@@ -42,7 +42,7 @@ pub(super) fn prefix<'a>(flags: &Flags<'a>) -> Result<&'a str, Failure> {
     options::prefix(flags.text("catalog-prefix").unwrap_or(DEFAULT_PREFIX))
 }
 
-/// Performs a subcommand of it.
+/// Runs a subcommand of this group.
 pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     match path[1] {
         "register" => register::run(flags, out),

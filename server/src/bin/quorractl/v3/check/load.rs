@@ -1,4 +1,4 @@
-//! Many clients that write at an even rate, or as fast as they can, and how long each write took.
+//! The load generator: concurrent writers, optionally rate-limited, that record each write's latency.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,7 +13,7 @@ use tokio::time::{Instant, interval, sleep_until};
 
 use super::super::client::{Client, Kind};
 
-/// How often progress is told.
+/// The interval between progress reports.
 const TICK: Duration = Duration::from_millis(500);
 
 /// What is written.
@@ -21,20 +21,20 @@ const TICK: Duration = Duration::from_millis(500);
 pub(super) struct Load {
     /// What every key begins with.
     pub(super) prefix: String,
-    /// The rest of a key.
+    /// The length of a key after the prefix.
     pub(super) key_bytes: usize,
-    /// A value.
+    /// The length of a value.
     pub(super) value_bytes: usize,
     /// How many writes.
     pub(super) count: u64,
-    /// How many a second; as many as can be if not said.
+    /// Writes per second. `None` means unlimited.
     pub(super) rate: Option<u32>,
 }
 
-/// What came of it.
+/// The results of a run.
 #[derive(Debug, Default)]
 pub(super) struct Measured {
-    /// Of each good write, in seconds.
+    /// The latency of each successful write, in seconds.
     times: Vec<f64>,
     /// How often each error came.
     pub(super) errors: BTreeMap<String, u64>,
@@ -66,7 +66,7 @@ impl Load {
                 }
                 interrupted = tokio::signal::ctrl_c() => {
                     interrupted?;
-                    // Nothing more is begun.
+                    // Keep the writers from starting further writes.
                     next.store(load.count, Ordering::Relaxed);
                     continue;
                 }
@@ -82,7 +82,7 @@ impl Load {
         Ok(measured)
     }
 
-    /// One client: takes the next write that nobody has taken, when its time has come.
+    /// One writer. It claims writes from the shared counter, and sends each when it is due.
     async fn write(
         self: Arc<Self>,
         client: Client,
@@ -100,7 +100,7 @@ impl Load {
                 sleep_until(start + Duration::from_secs_f64(number as f64 / f64::from(rate))).await;
             }
             let mut key = BytesMut::from(self.prefix.as_bytes());
-            // Far from the key before, as keys of real users are.
+            // Scatter the keys, because real workloads do not write in key order.
             key.put_u64(number.wrapping_mul(0x9e37_79b9_7f4a_7c15));
             key.resize(self.prefix.len() + self.key_bytes, 0);
             let (key, value) = (key.freeze(), value.clone());
@@ -116,7 +116,7 @@ impl Load {
 }
 
 impl Measured {
-    /// How many writes a second were good.
+    /// Successful writes per second.
     pub(super) fn per_second(&self) -> f64 {
         self.times.len() as f64 / self.total.as_secs_f64()
     }

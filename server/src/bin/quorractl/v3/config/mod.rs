@@ -53,7 +53,7 @@ pub(super) fn command() -> Command {
     ])
 }
 
-/// Performs a subcommand of it.
+/// Runs a subcommand of this group.
 pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     match path[1] {
         "diff" => diff::run(flags, out),

@@ -6,7 +6,7 @@ use quorra_net::proto::{KeyValue, ResponseHeader};
 
 use crate::go;
 
-/// The lines of an answer.
+/// The lines of a response.
 #[derive(Debug)]
 pub(in crate::v3) struct Fields {
     text: String,
@@ -62,7 +62,7 @@ impl Fields {
         self
     }
 
-    /// What every answer begins with; a revision only if the answer has one.
+    /// What every response begins with; a revision only if the response has one.
     #[must_use]
     pub(in crate::v3) fn header(self, header: Option<&ResponseHeader>) -> Self {
         let header = super::header(header);
@@ -74,7 +74,7 @@ impl Fields {
         revised.field("RaftTerm", header.raft_term)
     }
 
-    /// A key and what belongs to it, each name behind this prefix.
+    /// Adds the fields of a key-value pair, with `prefix` before each field name.
     #[must_use]
     pub(in crate::v3) fn pair(self, prefix: &str, pair: &KeyValue) -> Self {
         let name = |name| format!("{prefix}{name}");
@@ -86,7 +86,7 @@ impl Fields {
             .lease(&name("Lease"), pair.lease)
     }
 
-    /// Each of these.
+    /// Calls `line` for each value.
     #[must_use]
     pub(in crate::v3) fn each<T>(
         self,

@@ -1,5 +1,5 @@
-//! JSON as etcdctl writes it: messages by their declarations, and field by field those structs of
-//! its Go client that are no messages.
+//! JSON as etcdctl writes it. Protobuf messages follow their declarations, and the Go client's other structs
+//! are built field by field.
 
 use std::fmt::{Display, Write};
 
@@ -21,7 +21,7 @@ pub(in crate::v3) fn json_of(message: &dyn Declared) -> String {
 pub(in crate::v3) struct Object(String);
 
 impl Object {
-    /// One that begins with the fields of a message, as a struct of Go's that embeds it.
+    /// Starts an object with a message's fields, like a Go struct that embeds the message.
     pub(in crate::v3) fn extending(message: &dyn Declared) -> Self {
         let whole = json_of(message);
         Self(whole.strip_suffix('}').filter(|open| *open != "{").unwrap_or_default().to_string())
@@ -50,7 +50,7 @@ pub(in crate::v3) fn list(values: &[String]) -> String {
     format!("[{}]", values.join(","))
 }
 
-/// Bytes as a list of texts in base64; Go has no list where there is none.
+/// A JSON array, or `null` if it is empty, as Go encodes a nil slice.
 pub(in crate::v3) fn nullable(values: &[String]) -> String {
     if values.is_empty() { "null".to_string() } else { list(values) }
 }

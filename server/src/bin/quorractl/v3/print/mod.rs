@@ -1,7 +1,7 @@
-//! The forms in which answers are printed: simple, json, fields, table and protobuf.
+//! The output formats: simple, json, fields, table and protobuf.
 //!
-//! What a verb gets to know implements [`Printable`] beside the verb; a form that etcdctl does not
-//! have for it is left out there, and refused here.
+//! Each subcommand implements [`Printable`] for its results. It omits the formats that etcdctl does not
+//! support for them, and this module rejects those.
 
 mod fields;
 mod json;
@@ -24,25 +24,25 @@ use crate::flags::Flags;
 /// Where answers are printed.
 pub(super) type Out<'a> = &'a mut dyn Write;
 
-/// A form.
+/// An output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Form {
-    /// For people.
+    /// Plain text.
     Simple,
     /// As Go writes the client's types.
     Json,
     /// A line for each field.
     Fields,
-    /// With a frame.
+    /// A table with borders.
     Table,
-    /// The message as it came.
+    /// The encoded protobuf message.
     Protobuf,
 }
 
-/// How an answer is to look.
+/// The output options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Style {
-    /// The form.
+    /// The output format.
     pub(super) form: Form,
     /// Bytes and ids in hexadecimal.
     pub(super) hexadecimal: bool,
@@ -52,10 +52,10 @@ pub(super) struct Style {
 
 /// Something to print.
 pub(super) trait Printable {
-    /// For people; what is no result goes to stderr.
+    /// Prints plain text. Diagnostics go to stderr.
     fn simple(&self, style: Style, out: Out<'_>) -> io::Result<()>;
 
-    /// The message that it is, if it is one: JSON and protobuf follow from that.
+    /// The underlying protobuf message, if any. The JSON and protobuf formats default to it.
     fn message(&self) -> Option<&dyn Declared> {
         None
     }
@@ -70,12 +70,12 @@ pub(super) trait Printable {
         None
     }
 
-    /// Rows with names above.
+    /// The table format.
     fn table(&self) -> Option<Table> {
         None
     }
 
-    /// As it came.
+    /// The protobuf encoding.
     fn protobuf(&self) -> Option<Vec<u8>> {
         self.message().map(Declared::protobuf)
     }
@@ -96,12 +96,12 @@ impl Style {
         Ok(Self { form, hexadecimal, values_only: false })
     }
 
-    /// Whether people read it.
+    /// Whether the format is plain text.
     pub(super) fn is_simple(self) -> bool {
         self.form == Form::Simple
     }
 
-    /// Prints an answer.
+    /// Prints a response.
     pub(super) fn print(self, answer: &impl Printable, out: Out<'_>) -> Outcome {
         let unsupported = |name| {
             let text = format!("{name} not supported as output format");
@@ -119,7 +119,7 @@ impl Style {
                 out.write_all(&answer.protobuf().ok_or_else(unsupported("protobuf"))?)?;
             }
         }
-        // Whoever watches wants to see it now.
+        // Flush, so that streamed responses such as watch events appear immediately.
         Ok(out.flush()?)
     }
 }

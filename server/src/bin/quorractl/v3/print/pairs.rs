@@ -1,4 +1,4 @@
-//! What many answers have: headers, keys and values.
+//! Helpers for response headers and key-value pairs.
 
 use std::io;
 

@@ -335,7 +335,7 @@ impl Output {
         let make_directory = |name: &[u8], above: Access| -> Result<Access, FileError> {
             let path = path_of(staged, name);
             DirBuilder::new().mode(PRIVATE_DIRECTORY).create(&path).map_err(at(&path))?;
-            // Whoever may read the files may enter the directories.
+            // Each class of users that may read the files may also enter the directories.
             let mode = self.mode.map(|mode| PRIVATE_DIRECTORY | mode | ((mode & 0o044) >> 2));
             above.unless(&path_of(&current, name), Metadata::is_dir, mode).map_err(at(&current))
         };
