@@ -1,4 +1,4 @@
-//! Both APIs in the few words that these tests need.
+//! Minimal helpers for reads and writes through the v2 and v3 APIs.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ pub(crate) enum Api {
 pub(crate) type Pairs = BTreeMap<String, String>;
 
 impl Api {
-    /// Writes a key; the term in which it was acknowledged (zero for v3, which may not say).
+    /// Writes a key, and returns the Raft term of the acknowledgment (always zero for v3).
     pub(crate) fn put(self, member: &Member, key: &str, value: &str) -> Result<u64, String> {
         let (path, content_type, method, body) = match self {
             Self::V2 => (
@@ -45,7 +45,7 @@ impl Api {
         Ok(answer.header("x-raft-term").and_then(|term| term.parse().ok()).unwrap_or_default())
     }
 
-    /// Everything below a prefix that ends in a slash, as this member alone has it.
+    /// Reads all keys under a prefix that ends in a slash, from this member's local state.
     pub(crate) fn local_pairs(self, member: &Member, prefix: &str) -> Option<Pairs> {
         match self {
             Self::V2 => {
@@ -58,7 +58,7 @@ impl Api {
         }
     }
 
-    /// Reads through the cluster's quorum: afterwards the member has all that was acknowledged.
+    /// A linearizable read. After it succeeds, the member has applied every acknowledged write.
     pub(crate) fn quorum_read(self, member: &Member, prefix: &str) -> bool {
         match self {
             Self::V2 => member
@@ -79,7 +79,7 @@ fn collect(node: &Value, pairs: &mut Pairs) {
 }
 
 fn range(member: &Member, prefix: &str, serializable: bool) -> Option<Pairs> {
-    // The byte behind the slash ends the range of its prefix.
+    // `0` is the byte after `/`, so it ends the prefix's range.
     let end = format!("{}0", prefix.strip_suffix('/')?);
     let body = json!({
         "key": STANDARD.encode(prefix),

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, Member, REQUEST_TIMEOUT, wait_for};
 
-/// Somebody who asks, perhaps with a name and a password.
+/// A client, with or without credentials.
 struct Caller(Client);
 
 impl Caller {
@@ -22,7 +22,7 @@ impl Caller {
         caller
     }
 
-    /// The status of the answer.
+    /// Sends a request, and returns the HTTP status.
     fn ask(&mut self, member: &Member, method: &str, path: &str, body: &str) -> u16 {
         let content_type = "application/x-www-form-urlencoded";
         let request = Request { method, path, content_type, body: body.as_bytes() };
@@ -63,7 +63,7 @@ fn users_may_do_what_their_roles_permit_at_every_member_and_after_a_crash() {
     let revoke = json!({"role": "guest", "revoke": {"kv": {"read": ["/*"], "write": ["/*"]}}});
     assert_eq!(root.change(first, "roles/guest", &revoke), 200);
     for member in &cluster.members {
-        // A member that lags judges by the rules that it knows; a write waits for the others.
+        // A lagging member authorizes with the permissions that it has applied, so wait for it.
         wait_for("the rules", || (guest.set(member, "a") == 401).then_some(()));
         wait_for("ann's role", || matches!(ann.set(member, "a"), 200 | 201).then_some(()));
         assert_eq!(ann.set(member, "b"), 401);

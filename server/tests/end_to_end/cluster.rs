@@ -20,7 +20,7 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 /// How long one request may take: longer than a member waits for its cluster.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// A directory of its own that goes with the test.
+/// A temporary directory that is deleted when dropped.
 pub(crate) struct Directory(PathBuf);
 
 impl Directory {
@@ -39,13 +39,12 @@ impl Directory {
 
 impl Drop for Directory {
     fn drop(&mut self) {
-        // Nothing can be done about one that stays.
+        // Cleanup is best effort.
         let _left = fs::remove_dir_all(&self.0);
     }
 }
 
-/// Below the ports that systems give to outgoing connections: while a member is down, none of
-/// those may take its place.
+/// Below the ephemeral range, so that an outgoing connection cannot take the port of a stopped member.
 const PORTS: Range<u32> = 22_000..32_000;
 
 /// URLs on loopback ports that were free just now; none is given out twice.
@@ -83,7 +82,7 @@ pub(crate) struct Member {
     pub(crate) data_dir: PathBuf,
     log: PathBuf,
     flags: Vec<String>,
-    /// How its clients' listener is asked, if that speaks TLS.
+    /// The TLS settings for requests to its client port, if that uses TLS.
     pub(crate) tls: Option<ClientTls>,
     child: Option<Child>,
 }
@@ -112,13 +111,13 @@ impl Member {
         }
     }
 
-    /// With these flags beside, or instead of, the others: the last one counts.
+    /// Appends flags. A later flag overrides an earlier one.
     pub(crate) fn with(mut self, flags: &[&str]) -> Self {
         self.flags.extend(flags.iter().map(|flag| (*flag).to_string()));
         self
     }
 
-    /// The same for a member that has its place already.
+    /// The member's flags.
     pub(crate) fn flags(&self) -> &[String] {
         &self.flags
     }
@@ -136,7 +135,7 @@ impl Member {
         self.spawn(&mut Command::new(binaries::quorra()), flags);
     }
 
-    /// By another program that takes the same flags.
+    /// Starts another binary that takes the same flags, such as etcd.
     pub(crate) fn start_as(&mut self, program: &str) {
         self.spawn(&mut Command::new(program), &[]);
     }
@@ -149,7 +148,7 @@ impl Member {
         );
     }
 
-    /// Below this limit of open files.
+    /// Starts the member with this open file limit.
     pub(crate) fn start_below(&mut self, descriptors: usize) {
         let limited = format!("ulimit -n {descriptors} && exec \"$0\" \"$@\"");
         let program = ["-c", limited.as_str(), &binaries::quorra()];
@@ -178,7 +177,7 @@ impl Member {
         }
     }
 
-    /// SIGTERM, and what the process says to it.
+    /// Sends SIGTERM, and returns the exit status.
     pub(crate) fn terminate(&mut self) -> ExitStatus {
         let sent = Command::new("kill").args(["-TERM", &self.process_id().to_string()]).status();
         assert!(sent.is_ok_and(|status| status.success()), "SIGTERM cannot be sent");
@@ -203,7 +202,7 @@ impl Member {
         fs::read_to_string(&self.log).unwrap_or_default()
     }
 
-    /// Asks its clients' listener.
+    /// Sends a GET request to the client port.
     pub(crate) fn get(&self, path: &str) -> Result<HttpResponse, ClientError> {
         let request = Request { method: "GET", path, content_type: "", body: b"" };
         client::exchange_by(self.tls.as_ref(), &self.client, &request, REQUEST_TIMEOUT)
@@ -245,7 +244,7 @@ impl Drop for Member {
 /// Members that know each other from their flags.
 pub(crate) struct Cluster {
     pub(crate) members: Vec<Member>,
-    // Goes last: members write into it.
+    // Declared last, so that it is dropped after the members that write to it.
     directory: Directory,
 }
 
@@ -263,7 +262,7 @@ impl Cluster {
         Self::of(test, free_urls(size * 2))
     }
 
-    /// The same, but TLS is spoken everywhere. The flags for that are the caller's to add.
+    /// Like `new`, with https URLs. The caller adds the TLS flags.
     pub(crate) fn secured(test: &str, size: usize) -> Self {
         let secure = |url| Url { scheme: Scheme::Https, ..url };
         Self::of(test, free_urls(size * 2).into_iter().map(secure).collect())
@@ -291,13 +290,13 @@ impl Cluster {
         Self { members, directory }
     }
 
-    /// With these flags beside, or instead of, the others, for each of its members.
+    /// Appends these flags to each member's.
     pub(crate) fn with(mut self, flags: &[&str]) -> Self {
         self.members = self.members.into_iter().map(|member| member.with(flags)).collect();
         self
     }
 
-    /// Where its members keep what they keep.
+    /// The directory with the members' data and logs.
     pub(crate) fn path(&self) -> &Path {
         self.directory.path()
     }
@@ -308,7 +307,7 @@ impl Cluster {
         urls.join(",")
     }
 
-    /// Which member the running ones take for their leader.
+    /// Waits for a running leader, and returns its index.
     pub(crate) fn wait_for_leader(&self) -> usize {
         wait_for("a leader", || {
             let running = self.members.iter().find(|member| member.is_running())?;

@@ -1,4 +1,4 @@
-//! What a member is told otherwise than by its flags: by a file, and while it runs.
+//! Configuration other than flags: the config file, and changes at run time.
 
 use std::fs;
 use std::io::{Read, Write};

@@ -175,7 +175,7 @@ fn members_wait_for_a_service_that_starts_after_them() {
     members[0].wait_until_healthy();
 }
 
-/// An etcd, which goes with the test.
+/// An etcd process that is killed when dropped.
 struct Etcd(Child);
 
 impl Etcd {

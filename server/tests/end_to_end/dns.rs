@@ -1,5 +1,4 @@
-//! Members and clients that find each other by DNS: a real name server, in a network of its own
-//! where it is the system's.
+//! DNS discovery against a real name server, which is the system resolver in a private network namespace.
 
 use std::fs;
 use std::process::{Command, Output, Stdio};
@@ -9,8 +8,8 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use crate::binaries;
 use crate::cluster::Directory;
 
-/// Makes a room with its own loopback, its own `/etc/resolv.conf` and its own processes, which all
-/// go with it; two ways, for root and for others.
+/// The `unshare` flags for a "room": private network, mount and PID namespaces. The first set is for root,
+/// and the second for other users.
 const ROOMS: [&[&str]; 2] = [
     &["--net", "--mount", "--pid", "--fork", "--kill-child"],
     &["--map-root-user", "--net", "--mount", "--pid", "--fork", "--kill-child"],
@@ -45,7 +44,7 @@ start() { # NUMBER FLAG..
 }
 "#;
 
-/// Whether rooms can be made here, and how; it says why not otherwise.
+/// The `unshare` flags that work on this machine. If none do, reports why the test is skipped.
 fn room() -> Option<&'static [&'static str]> {
     let has = |program: &str| {
         let script = format!("PATH=$PATH:/usr/sbin:/sbin; command -v {program}");
@@ -70,8 +69,8 @@ fn room() -> Option<&'static [&'static str]> {
     found
 }
 
-/// Runs a script behind [`PREPARE`] in a room, and shows what it and its members said if it fails.
-/// `ending` is `-ssl` if members and clients are behind TLS.
+/// Runs [`PREPARE`] and then `script` in new namespaces, and prints the output and logs on failure. `ending`
+/// is `-ssl` if members and clients use TLS.
 fn run(room: &[&str], directory: &Directory, ending: &str, script: &str) -> Output {
     let output = Command::new("unshare")
         .args(room)
@@ -135,7 +134,7 @@ fn three_members_form_by_service_records() {
     }
 }
 
-/// What [`FORM`] said, once it was looked at.
+/// Checks and returns the output of [`FORM`].
 fn formed(output: &Output, scheme: &str) -> String {
     assert!(output.status.success(), "the script fails");
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -147,7 +146,7 @@ fn formed(output: &Output, scheme: &str) -> String {
     said
 }
 
-/// Makes an authority, and a certificate for these hosts, as `ca.pem`, `own.pem` and `own.key`.
+/// Writes a CA, and a certificate for these hosts, as `ca.pem`, `own.pem` and `own.key`.
 fn certify(directory: &Directory, hosts: &[&str]) {
     let write = |name: &str, text: String| {
         fs::write(directory.path().join(name), text).expect("the test's directory takes files");

@@ -1,4 +1,4 @@
-//! Connections as clients really leave them: idle, half closed, slow, gone.
+//! Idle, half-closed, slow and abandoned client connections.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -17,7 +17,7 @@ fn connect(member: &Member) -> TcpStream {
 fn idle_connections_cost_other_clients_nothing() {
     let cluster = Cluster::start("idle", 1);
     let member = &cluster.members[0];
-    // Both ends count against limits; this one's is the smaller, and not ours to raise.
+    // Both ends use file descriptors. The test process has the lower limit, and does not raise it.
     let idle: Vec<_> = (0..500).map(|_| connect(member)).collect();
     let start = Instant::now();
     Api::V3.put(member, "beside/idle", "x").expect("a healthy member writes");
@@ -38,8 +38,8 @@ fn a_client_that_has_said_all_still_gets_its_answer_and_an_end() {
     assert!(answer.contains("etcdserver"), "{answer}");
 }
 
-/// Whoever is answered and does not close lingers for a while. Files of the log need descriptors
-/// as well: a member that cannot open one has to stop.
+/// A connection lingers if its client does not close it after the response. Such connections must leave
+/// descriptors for the WAL, because a member that cannot open a segment has to stop.
 #[test]
 fn connections_that_linger_leave_descriptors_for_files() {
     const DESCRIPTORS: usize = 256;
@@ -64,7 +64,7 @@ fn connections_that_linger_leave_descriptors_for_files() {
     Api::V2.put(member, "beside/lingering", "x").expect("a healthy member writes");
 }
 
-/// Writes once waited for whoever read a large directory.
+/// Regression test: a slow reader of a large directory must not block writes.
 #[test]
 fn an_answer_larger_than_the_sockets_buffers_reaches_a_slow_reader_as_it_was_when_he_asked() {
     let cluster = Cluster::start("slow-reader", 1);
@@ -79,7 +79,7 @@ fn an_answer_larger_than_the_sockets_buffers_reaches_a_slow_reader_as_it_was_whe
     stream.write_all(request).expect("the member reads");
     let mut answer = vec![0; 100];
     stream.read_exact(&mut answer).expect("the answer has begun");
-    // Others are served while nobody reads on, and they may change what he is to read.
+    // While the reader is stalled, other clients can overwrite the keys in its response.
     for count in 0..12 {
         Api::V2.put(member, &format!("large/{count}"), "new").expect("no writer waits for him");
     }

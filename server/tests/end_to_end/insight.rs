@@ -1,4 +1,4 @@
-//! quorractl's own verbs against real members: how the cluster is, what a key was, and taking it back.
+//! quorractl's diagnostics, history and undo subcommands, against real members.
 
 use std::fs;
 use std::process::Command;
@@ -18,7 +18,7 @@ pub(crate) fn quorractl(endpoints: &str, arguments: &[&str]) -> (String, Option<
     (String::from_utf8(text).expect("it prints text"), output.status.code())
 }
 
-/// What it prints where it must end with this code.
+/// Runs quorractl, asserts its exit code, and returns its output.
 #[track_caller]
 pub(crate) fn said(endpoints: &str, line: &str, code: i32) -> String {
     let (text, found) = quorractl(endpoints, &Vec::from_iter(line.split(' ')));
@@ -192,12 +192,12 @@ fn the_doctor_reads_a_stopped_member_and_changes_nothing() {
     assert!(code == Some(1) && text.contains("no-leader, member-down"), "{text}");
 }
 
-/// A login takes a leader: so "nobody answers" was all that was said when it mattered most.
+/// A login needs a leader. Without one, a user must see "no leader" rather than "no endpoint is reachable".
 #[test]
 fn a_user_learns_that_nobody_leads() {
     let mut cluster = Cluster::start("insight_password", 2);
     let at = &cluster.members[0].client.to_string();
-    // By the other one, so that this member has to check the password.
+    // Add the user through the other member, so that this one has to verify the password.
     said(&cluster.members[1].client.to_string(), "user add root:secret", 0);
     said(at, "auth enable", 0);
     cluster.members[1].kill();

@@ -1,11 +1,10 @@
-//! A member's life, again and again: whatever is legal is written through both APIs, the member
-//! ends, starts again, and has all that it acknowledged.
+//! Repeated restarts under random valid writes through both APIs. After each run of the member (a "life"),
+//! every acknowledged write must be present.
 //!
-//! Ordinary writes within the documented limits once left a member that never started again, and
-//! no test wrote enough of them. Two writers, one for each API, draw theirs from a seed: tiny and
-//! huge values, deep paths, large transactions, conditions, removals, TTLs; histories long enough
-//! for several checkpoints. The end comes while they write, by SIGTERM, `kill -9` or a power
-//! cut. That takes a [`Volume`]: where the machine allows none, the test says so and goes without.
+//! This guards against writes within the documented limits that prevent a restart. One seeded writer per API
+//! generates tiny and huge values, deep paths, large transactions, conditions, deletions and TTLs, in
+//! histories long enough for several checkpoints. The member is stopped during the writes by SIGTERM,
+//! `kill -9` or a power cut. Power cuts need a [`Volume`], and are reported as skipped without one.
 //!
 //! `QUORRA_LIVES=200` for a long run, `QUORRA_SEED=..` to repeat one.
 
@@ -24,17 +23,18 @@ use crate::api::{Api, Pairs};
 use crate::cluster::{Cluster, Directory, Member, PATIENCE};
 use crate::volume::Volume;
 
-/// So many lives has a data directory; then a new one begins.
+/// After this many lives, the test starts over with a new data directory.
 const LIVES_OF_A_MEMBER: u64 = 25;
 /// What a writer sends in one life: the usual run is quick, a long one passes several checkpoints.
 const LIFE_BYTES: (usize, usize) = (16 << 20, 512 << 20);
 const LIFE_WRITES: u64 = 400;
-/// The longest values: a v2 form has 10 MiB, a v3 request 1.5 MiB, names and all.
+/// The largest values: the limits of a v2 form (10 MiB) and a v3 request (1.5 MiB), less room for other
+/// fields.
 const VALUE_BYTES_MAX: (u64, u64) = ((10 << 20) - 64, 1_572_864 - 256);
 /// How many directories are above the deepest keys. JSON of more levels than a few cannot be read
 /// as a tree: these are read one by one.
 const DEPTHS: [usize; 3] = [9, 300, 900];
-/// A key is gone so long after its time was up, whatever happened meanwhile.
+/// A key must be gone this long after its TTL has expired, even across restarts.
 const GONE_AFTER: Duration = Duration::from_secs(3);
 
 /// How a life ends.
@@ -70,7 +70,7 @@ fn a_member_starts_again_with_all_that_it_acknowledged() {
         member.wait_until_healthy();
         let mut writers = [Api::V2, Api::V3].map(|api| Writer::new(api, random.bits()));
         for _ in 0..left.min(LIVES_OF_A_MEMBER) {
-            // The last three lives, which are all of a usual run, meet each end once.
+            // The last three lives, which make up a default run, cover each kind of stop once.
             let end = match (if left <= 3 { left % 3 } else { random.below(3) }, &volume) {
                 (0, Some(volume)) => End::PowerCut(volume),
                 (1, _) => End::Terminated,
@@ -101,7 +101,7 @@ fn live(
             scope.spawn(move || writer.write(url, large, bytes, &sender));
         }
         drop(sender);
-        // Less if the writers have enough before.
+        // The wait ends early if the writers finish first.
         written.iter().take(usize::try_from(writes).unwrap_or(usize::MAX)).for_each(drop);
         match end {
             End::Terminated => {
@@ -121,7 +121,7 @@ fn live(
     writers.iter_mut().for_each(|writer| writer.check(member));
 }
 
-/// What a write makes of keys; none removes one.
+/// The new value of each key that a write changes. `None` is a deletion.
 type Changes = Vec<(String, Option<String>)>;
 
 /// A request that must be accepted.
@@ -139,7 +139,7 @@ struct Writer {
     pairs: Pairs,
     /// A write that was not answered: it has happened as a whole, or not at all.
     in_doubt: Option<Changes>,
-    /// When the time of keys is up that go by themselves.
+    /// The expiration time of each key with a TTL.
     fleeting: BTreeMap<String, Instant>,
 }
 
@@ -150,10 +150,10 @@ impl Writer {
         Self { api, random, pairs, in_doubt, fleeting }
     }
 
-    /// Writes until it is enough, or a write is not answered.
+    /// Writes until the limits are reached, or a write gets no response.
     fn write(&mut self, url: &Url, large: bool, bytes_max: usize, written: &Sender<()>) {
         let mut client = Client::new(PATIENCE);
-        // Nothing compacts v3's history yet: all that was ever written stays in memory.
+        // This test does not compact, so the whole v3 history stays in memory.
         let bytes_max = if self.api == Api::V3 { bytes_max / 8 } else { bytes_max };
         let mut bytes = 0;
         for _ in 0..LIFE_WRITES {
@@ -178,7 +178,7 @@ impl Writer {
         }
     }
 
-    /// Letters that say in each place whose they are. Large ones have few keys, `big`.
+    /// Generates a value whose every part identifies it. Only the few `big` keys get large values.
     fn value(&mut self, big: bool) -> String {
         let most = if self.api == Api::V2 { VALUE_BYTES_MAX.0 } else { VALUE_BYTES_MAX.1 };
         let length = match self.random.below(8) {
@@ -299,7 +299,7 @@ impl Writer {
         found
     }
 
-    /// Nothing is missing, nothing is wrong, nothing is back.
+    /// Checks that no key is missing or wrong, and that no deleted key has reappeared.
     fn check(&mut self, member: &Member) {
         let found = self.found(member);
         if let Some(changes) = self.in_doubt.take() {

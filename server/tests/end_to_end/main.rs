@@ -1,6 +1,6 @@
 //! The real binary, real sockets and real files: what no simulation can show.
 //!
-//! Few, and each about the whole: the product's main job under `kill -9`, starts and stops.
+//! Each test covers a whole scenario, such as durability under `kill -9`, startup or shutdown.
 
 mod api;
 mod auth;

@@ -1,4 +1,4 @@
-//! The product's main job: three members lose no acknowledged write, whoever is killed.
+//! Three members lose no acknowledged write, whichever member is killed.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -48,7 +48,7 @@ fn kill_the_leader_under_load(cluster: &mut Cluster, acknowledged: &Acknowledged
             let stop = &stop;
             scope.spawn(move || write(survivors, acknowledged, stop, round, writer));
         }
-        // The load is real before the leader goes.
+        // Make sure that writes are flowing before the leader is killed.
         let before = count(acknowledged);
         wait_for("writes before the kill", || (count(acknowledged) > before + 50).then_some(()));
         let term = Api::V2.put(&survivors[0], "terms/before", "x").expect("the cluster is whole");

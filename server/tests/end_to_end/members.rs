@@ -18,7 +18,7 @@ fn ask(member: &Member, method: &str, path: &str, body: &Value) -> HttpResponse 
     client::exchange(&member.client, &request, REQUEST_TIMEOUT).expect("a running member answers")
 }
 
-/// Adds a member as soon as the cluster is healthy enough for it; its id.
+/// Adds a member as soon as the cluster is healthy enough, and returns its ID.
 fn add(cluster: &Cluster, through: usize, peer: &Url) -> String {
     let body = json!({"peerURLs": [peer.to_string()]});
     wait_for("the cluster to take a member", || {
@@ -109,8 +109,8 @@ fn an_added_member_joins_serves_and_goes_for_good_when_removed() {
     cluster.members.iter_mut().for_each(Member::kill);
 }
 
-/// A newcomer that nobody reached was started again with other initial flags. It made a first entry
-/// from them that its cluster's log could not be told from, and diverged for good.
+/// Regression test: a joining member that is restarted with other initial flags before any peer has reached
+/// it must not create a first log entry from them, or it would diverge permanently.
 #[test]
 fn a_newcomer_joins_whatever_its_flags_say_later() {
     let cluster = Cluster::start("join-flags", 1);
@@ -234,8 +234,8 @@ fn a_dead_member_is_replaced_at_its_own_address() {
     wait_for("a write without the third", || Api::V3.put(&replacement, "k/2", "v").ok());
 }
 
-/// Its log names members that have all gone, and those who are there now call from addresses and
-/// with ids of which it never heard. They prove that they belong to its cluster.
+/// The member's log lists only removed members, and the current ones have IDs and addresses that it has never
+/// seen. It accepts them because they prove that they belong to its cluster.
 #[test]
 fn a_member_that_was_away_while_all_others_were_replaced_catches_up() {
     let mut cluster = Cluster::new("away", 3).with(&["--strict-reconfig-check=false"]);
@@ -393,8 +393,8 @@ fn the_last_of_a_lost_cluster_begins_again_alone() {
     let kept = Api::V3.local_pairs(&last, "kept/").expect("it serves");
     assert_eq!(kept.get("kept/3").map(String::as_str), Some("v3"));
     Api::V2.put(&last, "again", "x").expect("it needs nobody");
-    // The others come back. They were a majority once, elected a leader and served, with the same ids: now they
-    // learn that they belong to it no more.
+    // The old members return. They could form a quorum under the same IDs, so they must learn that they were
+    // removed.
     cluster.members.iter_mut().for_each(Member::start);
     wait_for("a response", || cluster.members[0].get("/livez").ok());
     Api::V3.put(&cluster.members[0], "lost", "x").expect_err("a removed member serves no client");

@@ -12,7 +12,7 @@ use crate::json::Json;
 use crate::scenario::Scenario;
 use crate::wire::Wire;
 
-/// Replays all scenarios of a profile; `count` of them.
+/// Replays all scenarios of a profile, of which there must be `count`.
 fn replay(profile: &str, count: usize, main: &Url, direct: &Url) {
     let corpus = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../conformance/v2");
     let entries = fs::read_dir(corpus).expect("the corpus is part of the repository");
@@ -37,8 +37,8 @@ fn replay(profile: &str, count: usize, main: &Url, direct: &Url) {
             assert!(outcome.steps > 0, "{} has steps", path.display());
             outcome.wrong
         };
-        // A leader looks for what has expired every 500 ms, which takes an index: a scenario that
-        // was met by it between two of its steps is replayed once more.
+        // The leader's expiry check, every 500 ms, consumes a v2 index. That can disturb a scenario between
+        // two steps, so a failed one is replayed once.
         let wrong = Some(attempt(0)).filter(|wrong| wrong.is_empty());
         let wrong = wrong.unwrap_or_else(|| attempt(1));
         failures.extend(wrong.iter().map(|wrong| format!("{}: {wrong}", path.display())));
@@ -46,7 +46,7 @@ fn replay(profile: &str, count: usize, main: &Url, direct: &Url) {
     assert!(failures.is_empty(), "{profile}: {} differ:\n{}", failures.len(), failures.join("\n"));
 }
 
-/// A cluster of one with these flags, whose version is decided: that takes an index.
+/// Starts a single member, and waits until the cluster version is set, which consumes a v2 index.
 fn one(directory: &Directory, flags: &[&str]) -> Member {
     let urls = free_urls(2);
     let mut member = Member::new(directory.path(), "one", &urls[0], &urls[1]).with(flags);
@@ -63,7 +63,7 @@ fn one(directory: &Directory, flags: &[&str]) -> Member {
     member
 }
 
-/// A proxy in front of whoever is at that peer URL.
+/// Starts a proxy for the member at this peer URL.
 fn proxy(directory: &Directory, mode: &str, peer: &Url) -> Member {
     let urls = free_urls(2);
     let list = format!("one={peer}");
@@ -138,7 +138,7 @@ fn a_proxy_of_nobody_answers_as_etcds_did() {
 #[test]
 fn a_cluster_and_its_last_survivor_answer_as_etcds_did() {
     let mut cluster = Cluster::start("profile-cluster", 3);
-    // A URL that is in use is told apart once the members have been connected for long enough.
+    // A duplicate peer URL is reported as such only once the members have been connected for long enough.
     let body = format!(r#"{{"peerURLs":["{}"]}}"#, cluster.members[1].peer);
     let (method, path, content_type) = ("POST", "/v2/members", "application/json");
     let request = Request { method, path, content_type, body: body.as_bytes() };

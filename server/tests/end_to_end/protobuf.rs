@@ -1,7 +1,7 @@
 //! Protobuf as text, without knowing the message: for transcripts of what tools print.
 //!
-//! A line for each field: its number, and its value. What has a length is a message between braces
-//! if it can be read as one, else bytes, quoted: so a short text may be taken for a message.
+//! Each field is a line with its number and value. A length-delimited field is printed in braces if it parses
+//! as a message, and otherwise as quoted bytes, so a short string may be mistaken for a message.
 
 use std::fmt::Write as _;
 

@@ -43,7 +43,7 @@ fn a_proxy_follows_its_members_and_knows_them_after_a_restart() {
     let mut proxy = start(&directory, &list);
     wait_for("the proxy to find all members", || (endpoints(&proxy)? == 3).then_some(()));
     wait_for("a write", || is_written(&proxy.client, "a", "1"));
-    // The one member that its flags name goes; the others are in its list.
+    // Kill the only member in the proxy's flags. The proxy has discovered the others.
     cluster.members[0].kill();
     for round in 0..20 {
         wait_for("a write without that member", || {
@@ -97,7 +97,7 @@ impl Watch {
     }
 }
 
-/// Has watches and large values pass a proxy in front of whoever is at that peer URL.
+/// Sends watches and large values through a proxy for the member at `peer`.
 fn pass_everything(directory: &Directory, peer: &Url, member: &Url) {
     let proxy = start(directory, &format!("one={peer}"));
     wait_for("a write", || is_written(&proxy.client, "w/0", "first"));

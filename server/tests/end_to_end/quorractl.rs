@@ -1,13 +1,12 @@
-//! quorractl says what etcdctl says, word for word.
+//! quorractl's output matches etcdctl's exactly.
 //!
-//! A transcript is a list of commands with what etcdctl printed against a fresh member, in that
-//! order: `$` the API and the command, before it `<` its input, behind it `>` stdout, `!` stderr
-//! and `=` the exit code; protobuf stands there field by field. quorractl must print the same.
+//! A transcript lists commands with etcdctl's output against a fresh member. `<` is the input of the next
+//! command, `$` the API and the command, `>` stdout, `!` stderr and `=` the exit code. Protobuf is shown
+//! field by field. quorractl must print the same.
 //!
-//! Those of v3 are the words of etcdctl 3.7.4 to etcd 3.7.4. `QUORRA_ETCD=DIRECTORY` names where
-//! both are (`etcd`, `etcdctl`), and they are asked again, so that the transcripts stay true. Those
-//! of v2 are the words of etcdctl 3.4.23, which is asked again where it is installed.
-//! `QUORRA_RECORD=1` writes what they say into the transcripts.
+//! The v3 transcripts come from etcdctl 3.7.4 against etcd 3.7.4. If `QUORRA_ETCD=DIRECTORY` holds both
+//! binaries, the transcripts are verified against them. The v2 transcripts come from etcdctl 3.4.23, and are
+//! verified if it is installed. `QUORRA_RECORD=1` records the transcripts again.
 
 use std::fmt::Write as _;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -28,7 +27,7 @@ struct Step {
     input: String,
 }
 
-/// What two members differ in, and what stands for it in a transcript.
+/// Values that differ between runs, each with its placeholder in a transcript.
 struct Names(Vec<(String, &'static str)>);
 
 impl Names {
@@ -65,7 +64,7 @@ impl Names {
         names.fold(line.to_string(), |line, (own, name)| line.replace(name, own))
     }
 
-    /// The text as a transcript has it: without what no two runs share.
+    /// Normalizes output for a transcript, replacing the values that differ between runs.
     fn replace(&self, text: &str) -> String {
         let mut text = text.replace('\0', "\\0");
         for (own, name) in &self.0 {
@@ -146,7 +145,7 @@ fn words(command: &str) -> Vec<String> {
             words.last_mut().expect("never empty").push_str(word);
         }
     }
-    // Nothing between quotes is a word as well; nothing between spaces is none.
+    // Keep empty words only if the command has an explicit `''`.
     let quoted = command.contains("''");
     words.into_iter().filter(|word| quoted || !word.is_empty()).collect()
 }
@@ -196,8 +195,8 @@ fn perform(tool: &str, step: &Step, member: &Member, names: &mut Names, transcri
     writeln!(transcript, "= {code}\n").expect("a string takes all text");
 }
 
-/// A fresh member of this server. Tables are as wide as what stands in them, and ids are printed without
-/// the zeros before them: one in 16 would be shorter than that of the transcripts.
+/// Starts a fresh member whose IDs have full length. IDs are printed without leading zeros, so one in 16
+/// would be shorter and change the width of tables.
 fn start(test: &str, server: &str) -> (Cluster, Names) {
     loop {
         let mut cluster = Cluster::new(test, 1);
@@ -211,12 +210,12 @@ fn start(test: &str, server: &str) -> (Cluster, Names) {
     }
 }
 
-/// What a tool says to all commands of a transcript, asked of a fresh member of this server.
+/// Runs a transcript's commands with `tool` against a fresh member, and returns the resulting transcript.
 fn played(tool: &str, server: &str, name: &str, recorded: &str) -> String {
     let test = format!("{name}-{}", tool.rsplit('/').next().unwrap_or(tool));
     let (cluster, mut names) = start(&test, server);
     let member = &cluster.members[0];
-    // What a member writes at its start has an index in the v2 store: all of it comes first.
+    // Startup writes consume v2 indexes, so wait until they are done.
     wait_for("the cluster's version", || {
         member.json("/version").filter(|it| it["etcdcluster"] != "not_decided")
     });
@@ -236,7 +235,7 @@ fn assert_same(tool: &str, recorded: &str, played: &str) {
     assert_eq!(played.trim(), recorded.trim(), "{tool}");
 }
 
-/// Lets the tool that the transcript is of say it again, if there is one; then quorractl.
+/// Verifies the transcript against etcdctl, if available, and then against quorractl.
 fn check(name: &str, original: Option<(String, String)>) {
     let path = path(name);
     let recorded = std::fs::read_to_string(&path).expect("the transcript is part of the tests");
@@ -253,7 +252,7 @@ fn check(name: &str, original: Option<(String, String)>) {
 }
 
 fn check_v2(name: &str) {
-    // Later ones do not speak it, and etcd 3.4 is not here.
+    // Later versions of etcdctl lack v2. The server is Quorra, so that etcd 3.4 is not needed.
     check(name, has_v2("etcdctl").then(|| ("etcdctl".to_string(), binaries::quorra())));
 }
 
@@ -445,7 +444,7 @@ fn a_newcomers_first_two_commands_meet_and_keys_of_the_other_api_are_pointed_at(
     assert_eq!(said(&["get", "/nowhere"]), (String::new(), String::new(), 0));
 }
 
-/// A quorractl that goes on, and what it says.
+/// A long-running quorractl and its output lines.
 struct Talking {
     child: std::process::Child,
     lines: std::io::Lines<BufReader<std::process::ChildStdout>>,

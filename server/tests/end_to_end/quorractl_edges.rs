@@ -1,4 +1,4 @@
-//! What of `quorractl` no transcript can hold: arguments that are no text, and files.
+//! `quorractl` behavior that transcripts cannot cover: non-UTF-8 arguments, and files.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;

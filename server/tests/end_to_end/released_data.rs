@@ -1,4 +1,4 @@
-//! Data directories and backups that released versions wrote open whole.
+//! Data directories and backups from released versions open with all their data.
 //!
 //! `conformance/record_released_data` makes the files in `released_data/`. Each archive has the
 //! directory, and the responses that the release gave to reads of everything in it.

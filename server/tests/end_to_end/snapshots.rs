@@ -27,7 +27,7 @@ pub(crate) fn read(client: &quorra::urls::Url, path: &str, body: &Value) -> Valu
     wait_for(path, || serde_json::from_str(&ask(client, path, body)?).ok())
 }
 
-/// Keys with a past: changes, removals, a lease, a value over many pages, and a compaction.
+/// Writes a history with updates, deletions, a lease, a multi-page value and a compaction.
 pub(crate) fn fill(client: &quorra::urls::Url) {
     let text = |text: &str| json!(STANDARD.encode(text));
     read(client, "lease/grant", &json!({"ID": "7", "TTL": "600"}));
@@ -42,7 +42,7 @@ pub(crate) fn fill(client: &quorra::urls::Url) {
     read(client, "kv/compaction", &json!({"revision": "150", "physical": true}));
 }
 
-/// What two members with the same past agree on.
+/// The KV hash and the lease's keys, which are equal on members with the same history.
 pub(crate) fn facts(client: &quorra::urls::Url) -> [String; 2] {
     let hash = read(client, "maintenance/hashkv", &json!({}));
     [hash["hash"].to_string(), lease_keys(client)]
@@ -59,7 +59,7 @@ fn lease_keys(client: &quorra::urls::Url) -> String {
     let lease = read(client, "lease/timetolive", &json!({"ID": "7", "keys": true}));
     let keys = lease["keys"].as_array().into_iter().flatten();
     let mut keys: Vec<_> = keys.map(ToString::to_string).collect();
-    // etcd tells them in any order.
+    // etcd returns the keys in arbitrary order.
     keys.sort();
     keys.join(" ")
 }
@@ -70,7 +70,7 @@ fn save(client: &quorra::urls::Url, path: &Path) {
     write_parts(&told, path);
 }
 
-/// Makes a file of the lines in which the gateway tells a snapshot.
+/// Assembles the gateway's streamed snapshot responses into a file.
 fn write_parts(told: &str, path: &Path) {
     let mut file = Vec::new();
     for line in told.lines() {
@@ -148,7 +148,7 @@ fn a_snapshot_of_one_cluster_is_the_beginning_of_another() {
     let put = read(&second.members[1].client, "kv/put", &key);
     let next = status["revision"].as_i64().expect("a number") + 1;
     assert_eq!(put["header"]["revision"], json!(next.to_string()));
-    // What they began with is theirs: they go on after a crash.
+    // The restored state must survive a crash.
     second.members.iter_mut().for_each(Member::kill);
     second.members.iter_mut().for_each(Member::start);
     second.members.iter().for_each(Member::wait_until_healthy);
@@ -211,7 +211,7 @@ fn v2_comes_along_but_not_for_those_whom_its_users_keep_out() {
 pub(crate) struct Etcd(std::process::Child);
 
 impl Etcd {
-    /// With its etcdctl.
+    /// Whether both etcd and etcdctl are installed.
     pub(crate) fn is_installed() -> bool {
         is_installed()
             && crate::skipped::has_tool(
@@ -228,7 +228,7 @@ impl Etcd {
             .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
             .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
             .args(["--initial-cluster", &format!("{}={peer}", member.name)])
-            // Releases without it pass over the variable.
+            // Releases without v2 ignore the variable.
             .env("ETCD_ENABLE_V2", "true")
             .stderr(Stdio::null())
             .spawn();
@@ -280,7 +280,7 @@ fn data_goes_to_etcd_and_comes_back() {
     let snapshot = first.path().join("snapshot.db").display().to_string();
     etcdctl("3", &source.address, &["snapshot", "save", &snapshot], "");
 
-    // To etcd, by its own tool, and on its data back to us.
+    // Restore the snapshot with etcd's tool, and start Quorra on the resulting directory.
     let mut second = Cluster::new("snapshot-etcd", 1);
     let member = &mut second.members[0];
     let (peer, data_dir) = (member.peer.to_string(), member.data_dir.display().to_string());
@@ -307,7 +307,7 @@ fn data_goes_to_etcd_and_comes_back() {
     let _not_in_later_releases = Api::V2.put(member, "v2/key", "value");
     let v2 = Api::V2.local_pairs(member, "v2/").unwrap_or_default();
     let expected = facts_by_etcdctl(&member.client);
-    // Once etcd has run, that store is one of the past.
+    // Once etcd has run, the embedded v2 store is stale.
     etcdctl("3", &member.client.address, &["snapshot", "save", &snapshot], "");
     let third = Cluster::new("snapshot-stale", 1);
     let said = self::restore(Path::new(&snapshot), &third.members[0], &third).expect("it is whole");
