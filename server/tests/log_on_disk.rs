@@ -1,4 +1,4 @@
-//! The log through the real lanes, on a real directory, over several starts.
+//! Writes the WAL through the real disk lanes to a real directory, across several restarts.
 
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;

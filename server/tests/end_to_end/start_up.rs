@@ -101,7 +101,7 @@ fn a_port_in_use_and_etcds_own_data_stop_the_start() {
     assert!(member.log().contains("holds etcd's WAL, but"), "{}", member.log());
 }
 
-/// It began an empty cluster beside etcd's data, and said nothing.
+/// A first start next to etcd's data directory must not silently bootstrap an empty cluster.
 #[test]
 fn a_first_start_beside_etcds_directory_names_it() {
     let directory = Directory::new("beside-etcd");
@@ -166,7 +166,7 @@ fn a_member_whose_data_is_gone_is_not_bootstrapped_again() {
     assert!(member.log().contains("has already been bootstrapped"), "{}", member.log());
 }
 
-/// It once began anew, and nobody was told that everything was gone.
+/// A member whose WAL is missing must not silently start empty.
 #[test]
 fn a_member_whose_log_is_gone_names_it_and_starts_anew_only_when_forced() {
     let directory = Directory::new("lost-log");
@@ -261,7 +261,7 @@ fn a_data_directory_that_is_open_to_others_is_warned_of_and_shows_them_nothing()
     }
 }
 
-/// It bootstrapped an empty cluster without authentication.
+/// Regression test: such a copy must not bootstrap an empty cluster without authentication.
 #[test]
 fn an_incomplete_copy_of_a_restored_directory_does_not_start() {
     let mut cluster = Cluster::start("start-incomplete", 1);

@@ -35,7 +35,7 @@ pub(crate) fn log_in(member: &Member, name: &str, password: &str) -> Result<Stri
     answer["token"].as_str().map(ToOwned::to_owned).ok_or(status)
 }
 
-/// Users `root`, and `ann` who may read and write `a`; the rules count.
+/// Creates `root`, and `ann` with read and write permission on `a`, and enables authentication.
 pub(crate) fn set_up(member: &Member) {
     let steps = [
         ("user/add", json!({"name": "root", "password": "secret"})),
@@ -72,7 +72,7 @@ fn who_logs_in_at_one_member_is_known_by_all_until_they_are_started_anew() {
     for (at, member) in cluster.members.iter().enumerate() {
         let ann = log_in(member, "ann", "pass").expect("it is her password");
         assert_eq!(log_in(member, "ann", "wrong"), Err(400));
-        // The others may not have heard of the login yet: they find out.
+        // The other members must accept the token even if they have not applied the login yet.
         for other in &cluster.members {
             assert_eq!(put(other, &ann, "YQ=="), 200, "logged in at {at}");
             assert_eq!(put(other, &ann, "Yg=="), 403);
@@ -107,7 +107,7 @@ fn guarded(test: &str) -> Cluster {
     cluster
 }
 
-/// GHSA-xg4h-6gfc-h4m8: etcd judged a watch without an end as one of its first key alone.
+/// GHSA-xg4h-6gfc-h4m8: etcd authorized an open-ended watch by its first key alone.
 #[test]
 fn the_right_to_one_key_opens_no_watch_of_all_that_follow() {
     let cluster = guarded("v3-auth-open-end");

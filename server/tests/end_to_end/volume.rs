@@ -15,7 +15,7 @@ const IMAGE_BYTES: u64 = 16 << 30;
 const SHUT_DOWN: &str = "import fcntl, os, struct, sys
 fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587D, struct.pack('I', 2))";
 
-/// Mounted while it lives.
+/// A volume that stays mounted until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Volume {
     image: PathBuf,
@@ -48,7 +48,8 @@ impl Volume {
         run(Command::new("python3").args(["-c", SHUT_DOWN]).arg(&self.path))
     }
 
-    /// Shows what the device holds. Whoever used it before must have ended.
+    /// Remounts the image, exposing only what reached the device. All processes that used it must have
+    /// exited.
     pub(crate) fn restore_power(&self) -> Result<(), String> {
         run(Command::new("umount").arg(&self.path))?;
         self.mount()

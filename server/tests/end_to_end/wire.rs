@@ -14,7 +14,7 @@ use crate::server::{Received, RequestNumber, Server, Target};
 
 /// How long an answer may take on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// Between looks at the sockets.
+/// The interval at which the sockets are polled.
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// The server under test, and the one behind it.

@@ -10,7 +10,7 @@ use rcgen::{
     RevokedCertParams, SerialNumber, date_time_ymd,
 };
 
-/// Somebody who signs certificates.
+/// A test CA.
 pub(crate) struct Authority {
     issuer: Issuer<'static, KeyPair>,
     pem: String,
@@ -47,11 +47,11 @@ pub(crate) struct Subject {
     pub(crate) common_name: &'static str,
     pub(crate) hosts: &'static [&'static str],
     pub(crate) serial: u64,
-    /// Hours from now until it ends; none is never.
+    /// Hours until the certificate expires. `None` means that it does not.
     pub(crate) hours_left: Option<i64>,
 }
 
-/// A good certificate for whoever is on this machine.
+/// A valid certificate for localhost.
 pub(crate) const LOCAL: Subject = Subject {
     common_name: "local",
     hosts: &["127.0.0.1", "localhost"],
@@ -75,7 +75,7 @@ impl Authority {
         &self.pem
     }
 
-    /// Signs a certificate and puts it where `pair` says; each file changes at once.
+    /// Issues a certificate, and atomically replaces each file of `pair`.
     pub(crate) fn issue(&self, subject: &Subject, pair: &Pair) {
         let hosts: Vec<_> = subject.hosts.iter().map(|host| (*host).to_string()).collect();
         let mut made = CertificateParams::new(hosts).expect("good names");
@@ -113,14 +113,14 @@ impl Authority {
     }
 }
 
-/// Puts a new file in the place of the old one, so that nobody reads half of it.
+/// Replaces a file atomically.
 pub(crate) fn replace(path: &Path, text: &str) {
     let new = path.with_extension("new");
     fs::write(&new, text).expect("the test's directory takes files");
     fs::rename(&new, path).expect("a rename within a directory");
 }
 
-/// A client that trusts the authority in that file and shows the certificate, if there is one.
+/// Client TLS settings with the CA in `ca`, and an optional client certificate.
 pub(crate) fn client(ca: &Path, pair: Option<&Pair>) -> ClientTls {
     ClientTls::new(ClientTlsOptions {
         trusted_ca_file: Some(ca.to_path_buf()),

@@ -1,4 +1,4 @@
-//! TLS between members and with clients: who gets in, who does not, and what may change meanwhile.
+//! Peer and client TLS: accepted and rejected certificates, and reloading.
 
 mod authority;
 mod refusals;
@@ -20,7 +20,7 @@ pub(crate) struct Fortress {
     pub(crate) cluster: Cluster,
     pub(crate) directory: PathBuf,
     pub(crate) authority: Authority,
-    /// What the authority has revoked.
+    /// The CRL file.
     pub(crate) revoked: PathBuf,
     pub(crate) ca: PathBuf,
     pub(crate) tls: ClientTls,
@@ -111,7 +111,7 @@ fn members_that_sign_their_own_certificates_form_a_cluster() {
         let certificate = directory.join(&member.name).join("fixtures/client/cert.pem");
         member.start();
         wait_for("a certificate", || certificate.exists().then_some(()));
-        // Whoever has the file may trust it.
+        // A client can trust the self-signed certificate by using it as its CA.
         wait_for("all of it", || {
             let tls = quorra::tls::ClientTlsOptions {
                 trusted_ca_file: Some(certificate.clone()),
@@ -232,7 +232,7 @@ fn the_doctor_finds_a_certificate_with_five_days_on_a_member_that_was_not_named(
     });
 }
 
-/// These verbs asked the gateway, which takes no certificate for a login.
+/// These subcommands must use gRPC, because the gateway does not authenticate users by certificate.
 #[test]
 fn a_certificate_is_the_login_for_history_undo_ls_and_top() {
     let fortress = Fortress::start("tls_insight");

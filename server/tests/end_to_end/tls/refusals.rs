@@ -1,4 +1,4 @@
-//! Whoever has no good certificate gets nothing, and both sides say why.
+//! Connections without a valid certificate are rejected, and both sides report why.
 
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use super::*;
 use crate::cluster::free_urls;
 
-/// Certificates that are no good, and what a member says of each.
+/// Invalid certificates, each with the reason that a member gives.
 fn bad_certificates(fortress: &Fortress) -> Vec<(&'static str, Option<Pair>, &'static str)> {
     let stranger = Authority::new("stranger");
     let make = |name: &str, authority: &Authority, subject: &Subject| {
@@ -61,7 +61,7 @@ fn what_is_revoked_is_refused_by_the_listeners_of_grpc_and_of_http() {
     }
 }
 
-/// CVE-2018-16886: whoever came by etcd's gateway was the user that the member's certificate names.
+/// CVE-2018-16886: etcd's gateway authenticated every client as the user in the member's own certificate.
 #[test]
 fn no_certificate_names_a_user_to_the_gateway() {
     let mut fortress = Fortress::new("tls-gateway-user");
@@ -159,7 +159,7 @@ fn names_that_are_not_allowed_are_refused() {
     ] {
         wait_for(reason, || member.log().contains(reason).then_some(()));
     }
-    // A peer's certificate counts only where it says that it comes from; a client's does anywhere.
+    // A peer's certificate must match its source address. A client's need not.
     let far = Pair::at(&fortress.directory, "far");
     let subject = Subject { common_name: "member", hosts: &["192.0.2.1"], ..LOCAL };
     fortress.authority.issue(&subject, &far);

@@ -12,13 +12,13 @@ use super::*;
 use crate::cluster::PATIENCE;
 
 const CLIENTS: usize = 1_000;
-/// Each of them comes back so often.
+/// How many times each client connects.
 const ROUNDS: usize = 3;
 const THREADS: usize = 8;
 /// A quarter of the election timeout: what heartbeats must not come near.
 const PING_MAX: Duration = Duration::from_millis(250);
 
-/// More than may shake hands at once.
+/// More than the limit on concurrent TLS handshakes.
 const SILENT: usize = 600;
 
 #[test]
@@ -32,7 +32,7 @@ fn those_who_say_nothing_keep_nobody_out_and_are_sent_away() {
     assert_eq!(answer.status, 200);
     let told = "too many TLS handshakes are in progress, and this connection was idle";
     wait_for(told, || member.log().contains(told).then_some(()));
-    // The last ones had a place until their time was up.
+    // The last connections hold their handshake slots until they time out.
     for stream in &mut silent {
         stream.set_read_timeout(Some(PATIENCE)).expect("a time");
         match stream.read(&mut [0]) {
@@ -51,7 +51,7 @@ fn stalled_handshakes_do_not_displace_a_client_that_is_about_to_speak() {
         stream.set_read_timeout(Some(PATIENCE)).expect("a time");
         (stream, tls.begin(url.host()).expect("a good host"))
     };
-    // Each place is taken in turn, so one of these clients gets the last one.
+    // The handshake slots fill one by one, so one of these clients gets the last.
     let mut stalled = Vec::new();
     for _ in 0..SILENT {
         let [(mut honest, mut session), (mut other, mut hello)] = [connect(), connect()];
@@ -65,7 +65,7 @@ fn stalled_handshakes_do_not_displace_a_client_that_is_about_to_speak() {
     }
 }
 
-/// Shakes hands with a member as often as it takes, and leaves each time.
+/// Connects, completes a TLS handshake and disconnects, until the total is reached.
 fn reconnect(tls: &ClientTls, url: &Url, shaken: &AtomicUsize) {
     while shaken.fetch_add(1, Ordering::Relaxed) < CLIENTS * ROUNDS {
         let mut stream = TcpStream::connect(&url.address).expect("the member listens");

@@ -1,4 +1,4 @@
-//! Certificates, keys and authorities change under a cluster that is at work.
+//! Rotates certificates, keys and CAs in a cluster under load.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 
 use super::*;
 
-/// Longer than files may have changed unnoticed.
+/// Longer than the interval at which TLS files are checked for changes.
 const NOTICED: Duration = Duration::from_millis(1_200);
 
-/// Clients that write for as long as they are let, each request on a connection of its own.
+/// Clients that write until stopped, with a new connection per request.
 struct Load {
     over: Arc<AtomicBool>,
     written: Arc<AtomicUsize>,
@@ -51,8 +51,7 @@ impl Load {
         load
     }
 
-    /// Waits until everybody who looks at files must have seen that they changed, and has been at
-    /// work since.
+    /// Waits until changed files must have been reloaded, and further writes have succeeded.
     fn go_on(&self) {
         let since = Instant::now();
         wait_for("files to be looked at", || (since.elapsed() >= NOTICED).then_some(()));
@@ -118,7 +117,7 @@ fn a_broken_new_file_leaves_the_old_certificate_in_use() {
     let member = &fortress.cluster.members[0];
     let reason = "cannot reload the TLS files, so the previous ones stay in use";
     wait_for(reason, || member.log().contains(reason).then_some(()));
-    // What is mended counts, and so does what is revoked from now on.
+    // The repaired files take effect, and so do later revocations.
     fortress.authority.issue(&Subject { serial: 500, ..LOCAL }, &pair);
     let guest = Pair::at(&fortress.directory, "guest");
     fortress.authority.issue(&Subject { serial: 501, ..LOCAL }, &guest);

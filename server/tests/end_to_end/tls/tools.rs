@@ -43,7 +43,7 @@ impl<'a> Tool<'a> {
     }
 }
 
-/// A child that goes with the test.
+/// A child process that is killed when dropped.
 struct Running(Child);
 
 impl Drop for Running {
@@ -146,7 +146,7 @@ fn quorractl_works_with_certificates_over_both_apis() {
     works_over_both_apis(&binaries::quorractl(), &Fortress::start("tls-quorractl"));
 }
 
-/// While users were switched off nobody looked at a caller's certificate, and history named no author.
+/// The history names the certificate's owner as the author, even while authentication is disabled.
 #[test]
 fn a_certificate_tells_who_has_changed_a_key() {
     let (name, fortress) = (&binaries::quorractl(), &Fortress::start("tls-author"));
