@@ -13,9 +13,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The value, and what it was made from.
 ///
 /// # Invariants
-/// - There is always a value: the first one that cannot be made is an error of the start, a later
-///   one leaves the value as it was.
-/// - A change is tried once, however often it is looked at; the next change is tried again.
+/// - There is always a value. A failed first load is a startup error, and a failed reload keeps the
+///   previous value.
+/// - Each change of the files causes one reload attempt. A failed one is not retried until the next change.
 pub(crate) struct Reloading<T> {
     what: String,
     files: Vec<PathBuf>,
