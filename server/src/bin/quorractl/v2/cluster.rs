@@ -3,6 +3,7 @@
 //! The client first fetches the client URLs of all members. Each request then goes to the endpoint that last
 //! responded, and to the next if that fails. Creates and deletes are tried only once, because they may have
 //! been applied even without a response.
+//! The exception is `mk --in-order`, which does fail over.
 
 use std::fmt;
 use std::io::{self, Write};
