@@ -147,7 +147,11 @@ impl Role {
     pub(super) fn on_configuration(&mut self, state: &mut Common) {
         match self {
             Self::Leader(leader) => leader.reconfigure(state),
-            Self::Follower(follower) if state.configuration.is_sole_voter(state.id()) => {
+            // A member that catches up can pass a configuration in which it was the only voter.
+            Self::Follower(follower)
+                if state.configuration.is_sole_voter(state.id())
+                    && state.log.first_change().is_none() =>
+            {
                 follower.hurry();
             }
             Self::Follower(_) | Self::Candidate(_) => {}
