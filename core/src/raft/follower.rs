@@ -109,7 +109,8 @@ impl Follower {
 
     /// Treats the leader as gone until it is heard again: this member grants votes, and campaigns no
     /// later than `deadline`.
-    pub(super) fn give_up_leader(&mut self, deadline: Instant) {
+    pub(super) fn give_up_leader(&mut self, gone: MemberId, deadline: Instant) {
+        assert!(self.leader == Some(gone), "only the loss of the leader starts an election early");
         (self.is_leader_gone, self.deadline) = (true, self.deadline.min(deadline));
     }
 

@@ -274,6 +274,13 @@ impl Leader {
         let asked =
             if Bug::ReadWithoutQuorum.is_planted() { self.round } else { self.quorum_round(state) };
         for (Ask { from, contexts }, index) in self.reads.confirm(asked) {
+            let voters = &state.configuration.voters;
+            let silent =
+                self.progress.iter().filter(|(id, it)| it.round < asked && voters.contains(id));
+            assert!(
+                silent.count() * 2 < voters.len().max(1) || Bug::ReadWithoutQuorum.is_planted(),
+                "a quorum of voters confirms a read"
+            );
             answer_reads(state, from, contexts, Some(index), out);
         }
     }
@@ -287,6 +294,10 @@ impl Leader {
         out: &mut Output,
     ) {
         if self.is_quorum_with(state, from) {
+            assert!(
+                state.configuration.voters.len() <= 3,
+                "two voters are a quorum of at most three"
+            );
             return answer_reads(state, Some(from), contexts, Some(state.commit_index), out);
         }
         if let Err(Ask { contexts, .. }) = self.reads.ask(Ask { from: Some(from), contexts }) {

@@ -50,7 +50,7 @@ impl Raft {
             && self.state.campaigns_in_order()
         {
             let step = self.state.options.heartbeat_interval / 5;
-            follower.give_up_leader(now + self.state.turn(peer, step));
+            follower.give_up_leader(peer, now + self.state.turn(peer, step));
         }
     }
 
@@ -63,7 +63,7 @@ impl Raft {
             false => interval + self.state.turn(leader, interval),
         };
         if let Role::Follower(follower) = &mut self.role {
-            follower.give_up_leader(now + wait);
+            follower.give_up_leader(leader, now + wait);
         }
     }
 

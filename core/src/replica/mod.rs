@@ -353,6 +353,11 @@ impl Replica {
                 self.write_own(body, effects);
             }
             if let Some(level) = self.levels.due(now, &self.raft, self.machine.state()) {
+                assert!(
+                    self.levels.lagging(level, self.machine.state()).is_none()
+                        || Bug::UngatedLevel.is_planted(),
+                    "every member supports the next format level"
+                );
                 let (proposals, mut way) = self.way(effects);
                 if proposals.propose_now(Body::FormatLevel(level), &mut way) {
                     self.levels.proposed(self.raft.term(), level);

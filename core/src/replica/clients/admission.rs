@@ -300,6 +300,7 @@ fn refuse_removal(
     }
     let others = voters(membership).filter(|member| member.id != id);
     let up = others.filter(|member| reach.is_up(member.id)).count();
+    assert!(up <= size_after, "only the voters that stay are counted");
     (up < majority(size_after)).then_some(MembershipError::Unhealthy)
 }
 

@@ -50,10 +50,15 @@ impl LeaseCheckpoints {
         Self { round, ..Self::default() }
     }
 
+    /// Whether an entry that is not applied yet has a checkpoint of this lease.
+    pub(crate) fn is_pending(&self, id: LeaseId) -> bool {
+        self.proposed.as_ref().is_some_and(|(_, named)| named.contains(&id))
+    }
+
     /// Returns whether a keep-alive of this lease may be acknowledged. If not, schedules a reset, and the
     /// caller must try again after the next entry is applied.
     pub(crate) fn clear(&mut self, id: LeaseId, lease: &Lease) -> bool {
-        let is_on_its_way = self.proposed.as_ref().is_some_and(|(_, named)| named.contains(&id));
+        let is_on_its_way = self.is_pending(id);
         let is_clear = lease.remaining == 0 && !is_on_its_way;
         if !is_clear {
             self.resets.insert(id);

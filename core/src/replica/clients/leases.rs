@@ -267,7 +267,11 @@ impl Replica {
         {
             return self.reads.wait_for(self.machine.applied().index.next(), read);
         }
-        self.leases.kept.renewed += u64::from(renews && found.is_some());
+        if let Some(found) = found.filter(|_| renews) {
+            let has_checkpoint = found.remaining > 0 || self.leases.checkpoints.is_pending(lease);
+            assert!(!has_checkpoint, "the next leader finds no checkpoint of a renewed lease");
+            self.leases.kept.renewed += 1;
+        }
         let time = found.map(|found| {
             let remaining = clock.remaining(lease, &found);
             LeaseTime { lease, ttl: found.ttl, remaining }

@@ -201,6 +201,12 @@ impl Levels {
             && all.iter().map(|it| it.provenance).max() == Some(Provenance::New);
         let is_requested = all.iter().any(|it| it.is_requested);
         let is_overdue = self.time_left(state, now) == Some(Duration::ZERO);
+        let has_waited =
+            |it: &Readiness| it.finalize_after.is_some_and(|wait| it.running_time >= wait);
+        assert!(
+            !is_overdue || all.iter().all(has_waited),
+            "every member has run this version for its wait"
+        );
         Some(is_new || is_requested || is_overdue || Bug::UnaskedFinalize.is_planted())
     }
 

@@ -180,7 +180,12 @@ impl Storage {
         }
         self.notes
             .record_set_aside(self.outvoted.note_for_restart(raft), self.outvoted.precautions());
-        self.notes.set_dispensable(raft.is_dispensable());
+        let (is_dispensable, members) = (raft.is_dispensable(), raft.configuration());
+        assert!(
+            !is_dispensable || members.voters.len() > 2 || !members.learners.is_empty(),
+            "one of two voters cannot repair itself"
+        );
+        self.notes.set_dispensable(is_dispensable);
         self.notes.advance(now, self.log.wal.mark(), &mut self.bulk, effects);
     }
 
