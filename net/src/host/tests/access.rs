@@ -141,3 +141,28 @@ fn a_member_is_not_healthy_before_the_cluster_knows_its_name() {
         driver.host.publish = Publish::Waiting(driver.now.monotonic);
     }
 }
+
+#[test]
+fn the_queue_of_a_v2_watcher_counts_with_and_without_authentication() {
+    let [open, secured] = [false, true].map(|is_secured| {
+        let mut driver = Driver::new();
+        ask(&mut driver, "PUT /v2/auth/users/root", "", r#"{"user":"root","password":"r"}"#);
+        if is_secured {
+            ask(&mut driver, "PUT /v2/auth/enable", "", "");
+        }
+        let (line, root) = ("GET /v2/keys/a?wait=true&stream=true", basic("root", "r"));
+        driver.open(C);
+        driver.send(C, format!("{line} HTTP/1.1\r\nHost: h\r\n{root}\r\n").as_bytes());
+        driver.settle();
+        let (before, writer) = (driver.host.calls_bytes, ConnectionId(2_000));
+        driver.takes = false;
+        driver.open(writer);
+        for _ in 0..100 {
+            driver.send(writer, put("a?noValueOnSuccess=true", &"x".repeat(100_000)).as_bytes());
+            driver.settle();
+            driver.take(writer, usize::MAX);
+        }
+        driver.host.calls_bytes - before
+    });
+    assert!(open > 1_000 && secured > 1_000, "{open} and {secured} bytes");
+}

@@ -287,4 +287,11 @@ impl Exchange for Gate {
             _ => unreachable!("only what was let through is answered in pieces"),
         }
     }
+
+    fn held_bytes(&self) -> usize {
+        match &self.stage {
+            Check::Through { exchange, .. } => exchange.held_bytes(),
+            _ => 0,
+        }
+    }
 }
