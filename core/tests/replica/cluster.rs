@@ -58,6 +58,8 @@ pub(crate) struct Cluster {
     pub(crate) alone: bool,
     /// `--strict-reconfig-check`, for the members started from now on.
     pub(crate) is_strict: bool,
+    /// `--pre-vote`, for the members started from now on.
+    pub(crate) pre_vote: bool,
     /// For the members started from now on.
     pub(crate) learners: LearnerPolicy,
     /// Parts of snapshots are lost on their way.
@@ -110,6 +112,7 @@ impl Cluster {
             checkpoint_log_bytes: 128 << 10,
             alone: false,
             is_strict: true,
+            pre_vote: true,
             learners: LearnerPolicy::default(),
             loses_snapshots: false,
             fails_loading: false,
@@ -143,7 +146,7 @@ impl Cluster {
                 id: MemberId(0),
                 election_timeout: Duration::from_millis(1000),
                 heartbeat_interval: Duration::from_millis(100),
-                pre_vote: true,
+                pre_vote: self.pre_vote,
                 check_quorum: true,
                 inflight_messages_max: limits::INFLIGHT_MESSAGES_MAX,
                 inflight_bytes_max: limits::INFLIGHT_BYTES_MAX,

@@ -128,6 +128,27 @@ fn an_exited_leader_is_replaced_at_once_whichever_follower_lags_or_notices_first
 }
 
 #[test]
+fn without_pre_vote_the_election_after_a_crash_waits_for_the_timeout() {
+    let mut cluster = Cluster::new(3);
+    cluster.pre_vote = false;
+    cluster.start_all();
+    pass(&mut cluster, 5 * SECOND);
+    let leader = cluster.leader().expect("a member leads");
+    let followers = Vec::from_iter((1..=3).map(MemberId).filter(|id| *id != leader));
+    let term = cluster.call(leader, put("a", b"")).header.term;
+    cluster.kill(leader);
+    let now = cluster.now.monotonic;
+    for id in &followers {
+        replica(&mut cluster, *id).note_peer_exit(now, leader);
+    }
+    for (time, expected) in [(SECOND * 95 / 100, false), (SECOND * 110 / 100, true)] {
+        pass(&mut cluster, time);
+        let has_begun = followers.iter().any(|id| replica(&mut cluster, *id).raft().term() > term);
+        assert_eq!(has_begun, expected);
+    }
+}
+
+#[test]
 fn a_member_with_the_newest_log_but_no_quorum_does_not_block_the_election() {
     let mut cluster = Cluster::started(5);
     pass(&mut cluster, SECOND);
@@ -219,6 +240,19 @@ fn a_lease_keeps_its_time_across_transfers() {
         assert_eq!(has_lease(&mut cluster, ids[0]), turn <= 6, "in turn {turn}");
         move_leader(&mut cluster, ids[turn % 3]);
     }
+}
+
+#[test]
+fn a_lease_gets_its_full_ttl_if_its_time_is_lost_in_a_transfer() {
+    let (mut cluster, [first, second, _]) = three();
+    cluster.call(first, Request::LeaseGrant { lease: Some(LEASE), ttl: 6 });
+    pass(&mut cluster, 4 * SECOND);
+    hold(&mut cluster, |_, _, it| matches!(it, Message::LeaseTimes(_)));
+    move_leader(&mut cluster, second);
+    pass(&mut cluster, SECOND * 58 / 10);
+    assert!(has_lease(&mut cluster, second));
+    pass(&mut cluster, 3 * SECOND);
+    assert!(!has_lease(&mut cluster, second));
 }
 
 #[test]
@@ -395,5 +429,16 @@ fn a_leader_without_disk_space_hands_over_if_a_voter_has_some() {
     assert_eq!(replica(&mut cluster, other).leader_reason(), LeaderReason::DiskSpace);
 
     cluster.kill(other);
+    cluster.wait(|it| it.leader().is_some());
+}
+
+#[test]
+fn a_voter_that_is_short_of_memory_can_win_an_election() {
+    let (mut cluster, [leader, followers @ ..]) = three();
+    for id in followers {
+        cluster.input(id, Input::Memory { is_short: true });
+    }
+    pass(&mut cluster, 2 * SECOND);
+    cluster.kill(leader);
     cluster.wait(|it| it.leader().is_some());
 }

@@ -229,6 +229,14 @@ fn a_copy_of_a_member_at_another_address_is_refused_and_the_member_goes_on() {
     }
     put(original, "still here");
     assert_eq!(local_value(original), "still here");
+
+    // Unlike the member itself, a copy is forced even beside a running quorum.
+    copy.kill();
+    copy.start_with(&["--force-new-cluster".into()]);
+    copy.wait_until_healthy();
+    put(&copy, "copied");
+    put(original, "not the copy");
+    assert_eq!(local_value(&copy), "copied");
 }
 
 #[test]

@@ -175,6 +175,26 @@ fn a_keep_alive_leaves_a_member_that_is_cut_off_but_not_a_hung_one() {
 }
 
 #[test]
+fn a_login_leaves_a_stalled_member() {
+    // The login arrives before and after the member notices its stall.
+    for delay in [1, 5] {
+        let (mut s, [leader, sick, _]) = three();
+        let mut client = s.go_client(&[sick, leader]);
+        s.hang_disk(sick);
+        s.put(leader, "key", "");
+        s.drive(&mut client, seconds(delay));
+        let login = AuthenticateRequest { name: "user".into(), password: "secret".into() };
+        s.go_call(&mut client, "etcdserverpb.Auth/Authenticate", &login, FOREVER);
+        s.drive(&mut client, seconds(6));
+        // Even this response needs a current state, so it comes from the second endpoint.
+        let call = &client.calls[0];
+        let Some((_, Err(Failure::Refused(status)))) = &call.end else { panic!("{call:?}") };
+        assert!(status.message.ends_with("authentication is not enabled"), "{call:?}");
+        assert_eq!(call.attempts, 2);
+    }
+}
+
+#[test]
 fn a_waiting_lock_ends_or_is_given_up_and_its_repetition_keeps_the_key() {
     for (fault, gives_up) in FAULTS.into_iter().flat_map(|it| [(it, false), (it, true)]) {
         let (mut s, [leader, sick, _]) = three();

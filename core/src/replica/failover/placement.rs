@@ -226,3 +226,33 @@ impl Placement {
         wanted
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn reviews_until_move(placement: &mut Placement, reason: LeaderReason) -> Option<u64> {
+        let term = placement.counted;
+        (1..MEMORY).find(|_| {
+            placement.pass_review();
+            placement.decide(term, Some((MemberId(2), reason))).is_some()
+        })
+    }
+
+    /// The times in `docs/failover.md`, at two reviews a second.
+    #[test]
+    fn each_move_doubles_the_wait_up_to_a_cap_until_twenty_minutes_pass_without_one() {
+        let mut placement = Placement::default();
+        for (reason, waits) in [
+            (LeaderReason::Reach, [3, 6, 12, 24, 48, 48, 48, 48, 48]),
+            (LeaderReason::Priority, [10, 20, 40, 80, 160, 320, 640, 1_280, 1_280]),
+            (LeaderReason::Distance, [20, 40, 80, 160, 320, 640, 1_280, 1_280, 1_280]),
+        ] {
+            for wait in waits {
+                assert_eq!(reviews_until_move(&mut placement, reason), Some(wait), "{reason:?}");
+            }
+            (0..20 * 60 * 2).for_each(|_| placement.pass_review());
+            assert_eq!(reviews_until_move(&mut placement, reason), Some(waits[0]), "{reason:?}");
+        }
+    }
+}
