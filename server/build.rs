@@ -1,5 +1,5 @@
 //! Records the commit that is being built, for `--version` and `quorra_build_info`. It also chooses the
-//! side of `src/os`, and links the allocator's settings into the binary.
+//! side of `src/system/os`, and links the allocator's settings into the binary.
 //!
 //! A build from a source archive has no git history. It can set `QUORRA_COMMIT` instead.
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
-use quorra::grpc::{Connection, Dialer, Endpoint};
-use quorra::tls::{ClientTls, ClientTlsOptions};
+use quorra::transport::grpc::{Connection, Dialer, Endpoint};
+use quorra::transport::tls::{ClientTls, ClientTlsOptions};
 use quorra_net::grpc::Status;
 use quorra_net::proto::{
     Compare, CompareTarget, LeaseGrantRequest, LeaseGrantResponse, PutRequest, PutResponse,

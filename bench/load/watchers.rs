@@ -1,7 +1,7 @@
 //! Watchers that count their events. A load is over only when all of its events have arrived.
 
 use bytes::Bytes;
-use quorra::grpc::{Call, Connection};
+use quorra::transport::grpc::{Call, Connection};
 use quorra_net::proto::{WatchCreateRequest, WatchRequest, WatchRequestKind, WatchResponse};
 use serde::Deserialize;
 use tokio::sync::watch::{Receiver, Sender, channel};

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use quorra::tls::fuzzing::accepts_chain;
+use quorra::transport::tls::fuzzing::accepts_chain;
 use rcgen::{KeyPair, SigningKey};
 
 use crate::pieces;

@@ -1,7 +1,7 @@
 //! The reader of etcd's WAL, which a takeover uses.
 
 use crc32c::crc32c_append;
-use quorra::etcd::fuzzing::committed_entries;
+use quorra::restore::etcd::fuzzing::committed_entries;
 use quorra_core::codec::Write;
 
 use crate::pieces;

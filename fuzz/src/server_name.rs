@@ -1,6 +1,6 @@
 //! The filter that hides an invalid server name from rustls. It reads a client's first bytes.
 
-use quorra::tls::fuzzing::{hashed_messages, passed_records};
+use quorra::transport::tls::fuzzing::{hashed_messages, passed_records};
 
 use crate::pieces;
 

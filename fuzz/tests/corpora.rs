@@ -42,8 +42,9 @@ fn the_seeds_of_the_driver_are_what_their_names_say() {
     check("certificates", certificates::is_valid);
     check("backup", |bytes| backup::intact_pieces(bytes) == 1);
     check("etcd_wal", |bytes| {
-        let read =
-            |segment| quorra::etcd::fuzzing::committed_entries(segment, false).ok().flatten();
+        let read = |segment| {
+            quorra::restore::etcd::fuzzing::committed_entries(segment, false).ok().flatten()
+        };
         [bytes, &etcd_wal::segment(bytes)]
             .into_iter()
             .filter_map(read)

@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use quorra::client::{self, Request};
 use quorra::embed::{Config, Error, Member};
-use quorra::urls::Url;
+use quorra::transport::client::{self, Request};
+use quorra::transport::urls::Url;
 use serde_json::{Value, json};
 
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -4,8 +4,8 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorra::data_dir::DataDir;
-use quorra::disk::{Completion, Disk, Syncing};
+use quorra::storage::data_dir::DataDir;
+use quorra::storage::disk::{Completion, Disk, Syncing};
 use quorra_core::disk::{Lane, Ticket};
 use quorra_core::identity::{ClusterId, Incarnation, MemberId};
 use quorra_core::raft::{Entry, EntryKind, HardState, Index, LogBatch, Position, Term};

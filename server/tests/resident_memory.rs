@@ -9,7 +9,7 @@ mod data;
 use std::time::Duration;
 
 use data::{Data, Deletion, write_and_compact};
-use quorra::memory::Memory;
+use quorra::system::memory::Memory;
 use quorra_core::time::Instant;
 use tikv_jemallocator::Jemalloc;
 

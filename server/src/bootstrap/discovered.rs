@@ -5,9 +5,10 @@ use quorra_core::identity::MemberId;
 use super::discovery::{self, DiscoveryError};
 use super::initial_cluster::InitialCluster;
 use super::{Start, described};
-use crate::dns::{self, Resolver};
-use crate::flags::{Config, Discovery, InitialState, ServiceRecords};
-use crate::urls::{self, Url};
+use crate::flags::{Config, Discovery, InitialState};
+use crate::transport::dns::ServiceRecords;
+use crate::transport::dns::{self, Resolver};
+use crate::transport::urls::{self, Url};
 
 /// Bootstraps through a discovery service. The discovery URL serves as the cluster token.
 pub(super) fn at_service(config: &Config, discovery: &Discovery) -> Result<Start, String> {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use quorra_core::identity::MemberId;
 use quorra_core::store::membership::Member;
 
-use crate::urls::{self, Url};
+use crate::transport::urls::{self, Url};
 
 /// How long failed DNS lookups are retried, as in etcd.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(30);

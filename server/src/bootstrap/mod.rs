@@ -8,6 +8,7 @@ mod discovered;
 mod discovery;
 mod initial_cluster;
 mod newcomer;
+pub mod replacement;
 mod running;
 mod v3_discovery;
 
@@ -19,9 +20,9 @@ use quorra_net::procedures::start::Promotion;
 use quorra_net::procedures::{self, RunningCluster};
 
 use crate::flags::{Config, InitialState};
-use crate::network::MemberTls;
-use crate::tls::{ClientTls, Settings};
-use crate::urls::{self, Url};
+use crate::reactor::network::MemberTls;
+use crate::transport::tls::{ClientTls, Settings};
+use crate::transport::urls::{self, Url};
 use initial_cluster::InitialCluster;
 pub(crate) use newcomer::{Procedures, answering, run, sockets};
 pub(crate) use running::check_not_etcd;

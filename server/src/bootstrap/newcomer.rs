@@ -8,16 +8,16 @@ use quorra_net::procedures::{self, Newcomer, Running, Trust};
 
 use super::initial_cluster::InitialCluster;
 use super::running;
-use crate::entropy::Entropy;
-use crate::flags::{Config, InitialState};
-use crate::grpc::{Dialer, Failover, Settings};
-use crate::network::MemberTls;
+use crate::bootstrap::replacement::Sockets;
+use crate::flags::{Config, InitialState, peer_secret};
+use crate::reactor::network::MemberTls;
 use crate::reactor::{EarlyProbes, Listening};
-use crate::replacement::Sockets;
-use crate::threads;
-use crate::tls::ClientTls;
-use crate::urls;
-use crate::{password_file, peer_secret};
+use crate::system::entropy::Entropy;
+use crate::system::threads;
+use crate::transport::grpc::{Dialer, Failover, Settings};
+use crate::transport::tls::ClientTls;
+use crate::transport::urls;
+use crate::util::password_file;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -6,11 +6,11 @@ use quorra_net::procedures::Running;
 
 use super::PEER_TIMEOUT;
 use super::initial_cluster::same_addresses;
-use crate::client::Request;
+use crate::bootstrap::replacement::ask_peers;
 use crate::flags::Config;
-use crate::replacement::ask_peers;
-use crate::tls::ClientTls;
-use crate::urls::Url;
+use crate::transport::client::Request;
+use crate::transport::tls::ClientTls;
+use crate::transport::urls::Url;
 
 /// Refuses to join these peers if one of them runs etcd. Only etcd's members answer its probe with success.
 pub(crate) fn check_not_etcd(

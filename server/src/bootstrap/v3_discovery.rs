@@ -21,10 +21,10 @@ use serde_json::{Value, json};
 
 use super::described;
 use super::initial_cluster::InitialCluster;
-use crate::client::{Client, ClientError, Limits, Request};
 use crate::flags::{Config, InitialState, V3Discovery};
-use crate::tls::ClientTls;
-use crate::urls;
+use crate::transport::client::{Client, ClientError, Limits, Request};
+use crate::transport::tls::ClientTls;
+use crate::transport::urls;
 use quorra_core::replica::Bootstrap;
 
 const REGISTRY: &str = "/_etcd/registry";

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use super::{Error, Member};
 use crate::flags::{self, Asked};
-use crate::ports::Reservation;
-use crate::redaction;
-use crate::urls::{self, Scheme, Url};
+use crate::system::ports::Reservation;
+use crate::transport::urls::{self, Scheme, Url};
+use crate::util::redaction;
 
 const FREE_PORT: &str = "http://127.0.0.1:0";
 

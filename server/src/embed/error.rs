@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::data_dir::DataDirError;
 use crate::start::StartError;
+use crate::storage::data_dir::DataDirError;
 
 /// Why an embedded member did not start, is not ready, or has ended.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -52,7 +52,7 @@ impl Error {
             StartError::DataDir(DataDirError::Locked(path)) => Self::Locked(path),
             StartError::DataDir(error) => Self::DataDir(Arc::new(error)),
             StartError::Proxy => Self::Config(error.to_string()),
-            StartError::Other(reason) => Self::Start(crate::redaction::urls(&reason)),
+            StartError::Other(reason) => Self::Start(crate::util::redaction::urls(&reason)),
         }
     }
 }

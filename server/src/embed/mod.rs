@@ -23,9 +23,11 @@ use std::time::Duration;
 
 pub use self::config::Config;
 pub use self::error::Error;
+use crate::flags;
 use crate::reactor::{Ended, Remote, Stage};
 use crate::start::{self, Context};
-use crate::{flags, threads, urls};
+use crate::system::threads;
+use crate::transport::urls;
 
 /// As for the main thread, on which the binary runs the event loop.
 const STACK_BYTES: usize = 8 << 20;

@@ -4,7 +4,7 @@
 use std::net::{IpAddr, UdpSocket};
 
 use super::values::Values;
-use crate::urls::{self, Url};
+use crate::transport::urls::{self, Url};
 
 const NAME_DEFAULT: &str = "default";
 const CLIENT_URL_DEFAULT: &str = "http://localhost:2379";

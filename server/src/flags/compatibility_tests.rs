@@ -7,7 +7,7 @@ use quorra_core::limits;
 use quorra_core::replica::AutoCompaction;
 
 use super::{Asked, Config, ProxyMode, UsageError};
-use crate::urls::join;
+use crate::transport::urls::join;
 
 /// Words of the form `ETCD_NAME=VALUE` are variables, and all others are arguments.
 fn read(line: &str) -> Result<Asked, UsageError> {
@@ -200,7 +200,10 @@ fn a_switch_or_a_tilde_is_not_silently_taken_for_a_path() {
     }
     for value in ["true", "on", "~/audit", "~me/audit"] {
         let audit = warned(&format!("--audit-log={value}"), "Give the full path").audit;
-        assert_eq!(audit.map(|it| it.output), Some(crate::logging::Output::File(value.into())));
+        assert_eq!(
+            audit.map(|it| it.output),
+            Some(crate::telemetry::logging::Output::File(value.into()))
+        );
         assert!(quiet(&format!("--audit-log=./{value}")).audit.is_some());
     }
     warned("--data-dir=~/data", "~ is not expanded");

@@ -13,9 +13,10 @@ use super::addresses::{self, Advertised};
 use super::security::Security;
 use super::values::Values;
 use super::{Given, Source, V3Discovery, gates, logging, operations, syntax, tracing};
-use crate::otlp;
-use crate::tokens::AuthToken;
-use crate::urls::Url;
+use crate::jobs::tokens::AuthToken;
+use crate::telemetry::otlp;
+use crate::transport::dns::ServiceRecords;
+use crate::transport::urls::Url;
 
 /// `--initial-cluster-state`
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,15 +64,6 @@ pub struct Discovery {
     pub proxy: Option<String>,
     /// `--discovery-fallback`: whether to become a proxy if the cluster is already full.
     pub falls_back: bool,
-}
-
-/// `--discovery-srv` and what belongs to it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ServiceRecords {
-    /// `--discovery-srv`
-    pub domain: String,
-    /// `--discovery-srv-name`; empty for none.
-    pub name: String,
 }
 
 /// A member's flags. See `quorra --help` for each.
@@ -151,9 +143,9 @@ pub struct Config {
     /// `--leader-placement`, `--leader-priority` and `--initial-election-tick-advance`.
     pub placement: quorra_core::replica::PlacementPolicy,
     /// `--backup-to` and its family.
-    pub backup: Option<crate::backup::Settings>,
+    pub backup: Option<crate::jobs::backup::Settings>,
     /// `--import-from` and its family.
-    pub import: Option<crate::live_import::Settings>,
+    pub import: Option<crate::jobs::live_import::Settings>,
     /// `--force-new-cluster`
     pub force_new_cluster: bool,
     /// `--enable-v2`
@@ -189,9 +181,9 @@ pub struct Config {
     /// `--unsafe-no-fsync`
     pub unsynced: bool,
     /// `--log-level`, and where logs go.
-    pub logging: crate::logging::Settings,
+    pub logging: crate::telemetry::logging::Settings,
     /// `--audit-log` and `--audit-level`.
-    pub audit: Option<crate::logging::AuditSettings>,
+    pub audit: Option<crate::telemetry::logging::AuditSettings>,
     /// `--warning-unary-request-duration` and `--warning-apply-duration`.
     pub slow_thresholds: quorra_net::host::SlowThresholds,
     /// `--proxy` and the `--proxy-*` flags.
@@ -209,7 +201,7 @@ impl Config {
         gates::check(&values, warnings)?;
         let name = addresses::name(&values, warnings);
         let data_dir = match values.text("data-dir") {
-            empty if empty.is_empty() => crate::program::default_data_dir(&name),
+            empty if empty.is_empty() => crate::util::program::default_data_dir(&name),
             path => path,
         };
         let (heartbeat_interval, election_timeout) = timeouts(&values)?;
@@ -285,7 +277,7 @@ impl Config {
             },
             auto_compaction: auto_compaction(&values, warnings)?,
             lease_checkpoint_interval: gates::lease_checkpoint_interval(&values)?,
-            memory_bytes_max: crate::units::size(&values.text("memory-limit"))
+            memory_bytes_max: crate::util::units::size(&values.text("memory-limit"))
                 .and_then(|bytes| bytes.try_into().ok()),
             pre_vote: values.boolean("pre-vote"),
             learners: LearnerPolicy {
@@ -550,7 +542,7 @@ fn discovery_service(values: &Values<'_>) -> Result<bool, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::urls;
+    use crate::transport::urls;
 
     fn read(given: &[(&'static str, &str)]) -> Result<Config, String> {
         let given = given.iter().map(|&(name, value)| (name, value.to_string())).collect();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::syntax;
 use super::values::Values;
-use crate::urls::Url;
+use crate::transport::urls::Url;
 
 const LOCAL_ADDRESS: &str = "SetMemberLocalAddr";
 const CHECKPOINT: &str = "LeaseCheckpoint";

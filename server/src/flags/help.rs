@@ -3,7 +3,7 @@
 use clap::Command;
 
 use super::table::{self, Flag, Support};
-use crate::manual::{Manual, wrapped};
+use crate::util::manual::{Manual, wrapped};
 
 pub(super) const ABOUT: &str =
     "Quorra is a drop-in etcd. It serves the v2 and v3 APIs on one port.";

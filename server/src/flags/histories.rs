@@ -6,8 +6,8 @@ use quorra_core::history::HistoryId;
 
 use super::values::Values;
 use super::{Config, Given};
-use crate::data_dir::{Contents, Paths};
-use crate::urls::Url;
+use crate::storage::data_dir::{Contents, Paths};
+use crate::transport::urls::Url;
 
 const ID_DIGITS: usize = 32;
 

@@ -7,7 +7,7 @@ use quorra_net::host::{AuditLevel, SlowThresholds};
 use rustix::fs::{Dev, FileType, fstat, stat};
 
 use super::values::Values;
-use crate::logging::{self, AuditSettings, Format, Output, Rotation};
+use crate::telemetry::logging::{self, AuditSettings, Format, Output, Rotation};
 
 /// Reads the logging flags. A flag of etcd 3.4 is used only if its replacement is unset.
 pub(super) fn read(

@@ -17,8 +17,10 @@ mod histories;
 mod http_api;
 mod logging;
 mod operations;
+pub mod peer_secret;
 #[cfg(test)]
 mod reference;
+mod replica;
 mod security;
 mod summary;
 mod syntax;
@@ -33,8 +35,11 @@ use std::collections::BTreeMap;
 
 use clap::{Arg, ArgAction, Command};
 
-pub use config::{Config, Discovery, InitialState, ProxyFlags, ProxyMode, ServiceRecords};
+#[doc(hidden)]
+pub use crate::transport::dns::ServiceRecords;
+pub use config::{Config, Discovery, InitialState, ProxyFlags, ProxyMode};
 pub use histories::Histories;
+pub(crate) use replica::replica_options;
 pub use security::Security;
 use table::{Flag, Kind, Support};
 pub use text::{arguments, environment};

@@ -9,10 +9,10 @@ use quorra_core::replica::PlacementPolicy;
 
 use super::syntax;
 use super::values::Values;
-use crate::backup::{self, Location};
-use crate::grpc::Endpoint;
-use crate::live_import;
-use crate::tls::ClientTlsOptions;
+use crate::jobs::backup::{self, Location};
+use crate::jobs::live_import;
+use crate::transport::grpc::Endpoint;
+use crate::transport::tls::ClientTlsOptions;
 
 /// `--backup-keep=30d` must not turn off the restore to any recent point.
 const DEFAULT_HOURS: u16 = 24;
@@ -77,7 +77,7 @@ pub(super) fn backup(
         interval.ok_or_else(|| format!("--{name} must be between 100ms and a year"))
     };
     let spool_bytes =
-        crate::units::size(&values.text("backup-spool")).and_then(|it| it.try_into().ok());
+        crate::util::units::size(&values.text("backup-spool")).and_then(|it| it.try_into().ok());
     let policy = Policy {
         target: location.to_string(),
         full_interval: interval("backup-every")?,

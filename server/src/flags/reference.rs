@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::table::{self, Flag, Support};
 use super::{Config, Source, file};
-use crate::generated_page;
+use crate::util::generated_page;
 
 const INTRODUCTION: &str = "\
 Quorra takes the flags, environment variables and config file of etcd 3.4 to 3.7. At startup it logs the main

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::values::Values;
-use crate::tls::{Protocol, Settings, Version};
+use crate::transport::tls::{Protocol, Settings, Version};
 
 /// The maximum validity of a self-signed certificate. X.509 dates end with the year 9999 (RFC 5280, 4.1.2.5).
 const YEARS_MAX: u32 = 1_000;

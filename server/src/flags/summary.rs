@@ -7,7 +7,7 @@ use quorra_core::replica::AutoCompaction;
 
 use super::table::{self, Kind};
 use super::{Config, Given, InitialState};
-use crate::urls::join;
+use crate::transport::urls::join;
 
 /// Flags with free text that can hold no secret, path or address.
 const HARMLESS: [&str; 12] = [

@@ -40,7 +40,7 @@ pub(super) fn duration(text: &str) -> Option<std::time::Duration> {
 
 /// The same with days, weeks and years, for Quorra's own flags.
 pub(super) fn signed_duration(text: &str) -> Option<std::time::Duration> {
-    let length = crate::units::duration(text.strip_prefix(['-', '+']).unwrap_or(text))?;
+    let length = crate::util::units::duration(text.strip_prefix(['-', '+']).unwrap_or(text))?;
     Some(if text.starts_with('-') { std::time::Duration::ZERO } else { length })
 }
 

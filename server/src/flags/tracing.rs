@@ -4,8 +4,8 @@ use quorra_net::trace::SAMPLING_RATE_MAX;
 
 use super::syntax;
 use super::values::Values;
-use crate::otlp::Settings;
-use crate::urls::Url;
+use crate::telemetry::otlp::Settings;
+use crate::transport::urls::Url;
 
 /// Where collectors take OTLP over gRPC, as etcd sends it.
 const GRPC_PORT: u16 = 4317;

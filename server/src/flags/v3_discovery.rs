@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::values::Values;
-use crate::tls::ClientTlsOptions;
-use crate::urls::Url;
+use crate::transport::tls::ClientTlsOptions;
+use crate::transport::urls::Url;
 
 /// The v3 discovery settings.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::{Given, syntax, table};
-use crate::urls::Url;
+use crate::transport::urls::Url;
 
 /// The given values, falling back to the table's defaults. Each was already validated against its flag's
 /// kind.

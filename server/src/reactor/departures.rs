@@ -5,7 +5,7 @@ use quorra_net::host::{ConnectionId, Machine};
 
 use super::connection::Phase;
 use super::{CLOSING_STALL, LINGER, Pending, Reactor};
-use crate::tls;
+use crate::transport::tls;
 
 impl<M: Machine> Reactor<M> {
     /// Closes a connection for the host. Unless `at_once` is set, the remaining output is written first.

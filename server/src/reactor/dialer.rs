@@ -16,11 +16,10 @@ use quorra_net::host::ConnectionId;
 use quorra_net::tls::Filter;
 
 use super::socket::Socket;
-use crate::client::{self, Carrier};
-use crate::os;
-use crate::threads;
-use crate::tls::{self, ClientTls};
-use crate::urls::{Scheme, Url};
+use crate::system::{os, threads};
+use crate::transport::client::{self, Carrier};
+use crate::transport::tls::{self, ClientTls};
+use crate::transport::urls::{Scheme, Url};
 
 /// The longest TCP connect timeout. It is slightly shorter than the host's timeout for the attempt.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(4);

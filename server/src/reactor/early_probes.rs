@@ -16,7 +16,7 @@ use quorra_net::tls::Filter;
 
 use super::listeners::Listening;
 use super::socket::Socket;
-use crate::tls::ServerTls;
+use crate::transport::tls::ServerTls;
 
 const CALLERS_MAX: usize = 64;
 const HEAD_BYTES_MAX: usize = 8 << 10;
@@ -179,8 +179,8 @@ mod tests {
     use std::os::unix::net::UnixStream;
 
     use super::*;
-    use crate::data_dir::tests::Scratch;
-    use crate::urls::Url;
+    use crate::transport::urls::Url;
+    use crate::util::scratch::Scratch;
 
     #[test]
     fn only_liveness_probes_succeed_and_clients_keep_waiting() {

@@ -9,7 +9,7 @@ use quorra_net::tls::Filter;
 
 use super::listeners::Secure;
 use super::socket::Socket;
-use crate::tls;
+use crate::transport::tls;
 
 /// The first byte that a TLS client sends: the type of a handshake record (RFC 8446, 5.1).
 const HANDSHAKE_RECORD: u8 = 22;

@@ -29,8 +29,8 @@ use super::guest::{Guest, Newcomer, Progress};
 use super::listeners::{ACCEPTED_MAX, Listening, Secure};
 use super::rejections::Rejections;
 use super::socket::Socket;
-use crate::threads;
-use crate::tls::origin;
+use crate::system::threads;
+use crate::transport::tls::origin;
 
 /// How long a handshake may take.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);

@@ -16,8 +16,8 @@ use quorra_net::host::Listener;
 use socket2::{Domain, Type};
 
 use super::socket::Socket;
-use crate::tls::{ClientTls, ServerTls};
-use crate::urls::{Scheme, Url};
+use crate::transport::tls::{ClientTls, ServerTls};
+use crate::transport::urls::{Scheme, Url};
 
 /// The most connections that one listener accepts in a turn before others are served.
 pub(super) const ACCEPTED_MAX: usize = 128;

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use quorra_net::host::Listener;
 
-use crate::tls::{REASON_BYTES_MAX, shortened};
+use crate::transport::tls::{REASON_BYTES_MAX, shortened};
 
 /// The most rejections that are logged per period. The rest are only counted.
 const LINES_MAX: u32 = 20;

@@ -7,7 +7,7 @@ use quorra_net::host::Listener;
 use quorra_net::tls::Filter;
 
 use super::{Network, Waiter};
-use crate::tls::RevocationList;
+use crate::transport::tls::RevocationList;
 
 /// `--client-crl-file` and `--peer-crl-file`.
 #[derive(Debug)]

@@ -9,7 +9,7 @@ use mio::event::Source;
 use mio::net::{TcpStream, UnixStream};
 use rustix::net::{RecvFlags, recv, sockopt};
 
-use crate::os;
+use crate::system::os;
 
 /// The idle time before the first TCP keepalive probe, and the interval between probes, as in etcd.
 const PROBE_INTERVAL: Duration = Duration::from_secs(30);

@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
-use crate::os;
+use crate::system::os;
 
 /// Sends a state such as `READY=1` to `NOTIFY_SOCKET`, if that variable is set.
 pub(super) fn notify(state: &str) {
@@ -32,7 +32,7 @@ fn send(socket: &OsStr, state: &str) -> io::Result<()> {
 #[cfg(all(test, not(portable)))]
 mod tests {
     use super::*;
-    use crate::data_dir::tests::Scratch;
+    use crate::util::scratch::Scratch;
 
     #[test]
     fn the_state_reaches_abstract_sockets_and_socket_files() {

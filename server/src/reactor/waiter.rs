@@ -14,7 +14,7 @@ use signal_hook_mio::v1_0::Signals;
 
 use super::remote::Remote;
 use super::supervisor::Supervisor;
-use crate::os::PollTimer;
+use crate::system::os::PollTimer;
 
 pub(super) const WAKER: Token = Token(usize::MAX);
 pub(super) const SIGNALS: Token = Token(usize::MAX - 1);

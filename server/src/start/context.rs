@@ -3,12 +3,13 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::data_dir::DataDirError;
 use crate::flags::Config;
 use crate::reactor::{Ended, Remote, Waiter};
-use crate::signals::Early;
-use crate::urls::Url;
-use crate::{descriptors, proxy};
+use crate::start::proxy;
+use crate::storage::data_dir::DataDirError;
+use crate::system::descriptors;
+use crate::system::signals::Early;
+use crate::transport::urls::Url;
 
 #[derive(Clone, Copy)]
 pub(crate) enum Context<'a> {

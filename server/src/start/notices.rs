@@ -8,10 +8,10 @@ use quorra_net::host;
 use quorra_net::procedures::start::Started;
 
 use crate::bootstrap;
-use crate::data_dir::{DataDir, shell_word};
 use crate::flags::Config;
-use crate::memory::Memory;
-use crate::urls::Scheme;
+use crate::storage::data_dir::{DataDir, shell_word};
+use crate::system::memory::Memory;
+use crate::transport::urls::Scheme;
 
 pub(super) fn warn_of_environment(config: &Config, data_dir: &DataDir) {
     if config.memory_bytes_max.is_some() && Memory::limited(config.memory_bytes_max).is_none() {
@@ -102,7 +102,7 @@ pub(super) fn log_existing_data(config: &Config) {
 pub(super) fn unused_etcd_directory(config: &Config) -> Option<String> {
     let etcds = format!("{}.etcd", config.name);
     let is_default = config.data_dir == Path::new(&format!("{}.quorra", config.name));
-    let is_same = crate::program::default_data_dir(&config.name) == etcds;
+    let is_same = crate::util::program::default_data_dir(&config.name) == etcds;
     (is_default && !is_same && Path::new(&etcds).join("member").is_dir()).then_some(etcds)
 }
 

@@ -15,18 +15,18 @@ use quorra_net::procedures::start::{
     self, Directory, Flags, Initial, Probes, Process, RecordFiles, Refusal, Started, Step,
 };
 
-use super::{StartError, notices, replica_options};
+use super::{StartError, notices};
+use crate::bootstrap::replacement::Sockets;
 use crate::bootstrap::{self, Procedures, Start};
-use crate::clock::Clock;
-use crate::data_dir::{DataDir, DataDirError, shell_word};
-use crate::entropy::Entropy;
-use crate::flags::Config;
-use crate::network::MemberTls;
-use crate::operations::Operations;
+use crate::flags::{Config, replica_options};
 use crate::reactor::Listening;
-use crate::recovery::Loading;
-use crate::replacement::Sockets;
-use crate::urls::{self, Url};
+use crate::reactor::network::MemberTls;
+use crate::start::operations::Operations;
+use crate::start::recovery::Loading;
+use crate::storage::data_dir::{DataDir, DataDirError, shell_word};
+use crate::system::clock::Clock;
+use crate::system::entropy::Entropy;
+use crate::transport::urls::{self, Url};
 
 /// Why a start gives no member.
 #[derive(Debug, thiserror::Error)]

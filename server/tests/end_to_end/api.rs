@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use quorra::client::{self, Request};
+use quorra::transport::client::{self, Request};
 use serde_json::{Value, json};
 
 use crate::cluster::{Member, REQUEST_TIMEOUT};

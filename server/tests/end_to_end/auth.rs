@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use quorra::client::{Client, Limits, Request};
+use quorra::transport::client::{Client, Limits, Request};
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, Member, REQUEST_TIMEOUT, wait_for};

@@ -8,9 +8,9 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use quorra::client::{self, ClientError, HttpResponse, Request};
-use quorra::tls::ClientTls;
-use quorra::urls::{Scheme, Url};
+use quorra::transport::client::{self, ClientError, HttpResponse, Request};
+use quorra::transport::tls::ClientTls;
+use quorra::transport::urls::{Scheme, Url};
 use serde_json::Value;
 
 use crate::binaries;

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use quorra::client::{self, Request};
+use quorra::transport::client::{self, Request};
 use serde_json::json;
 
 use crate::api::Api;

@@ -5,8 +5,8 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use quorra::client;
-use quorra::urls::Url;
+use quorra::transport::client;
+use quorra::transport::urls::Url;
 
 use crate::api::Api;
 use crate::cluster::{Directory, Member, REQUEST_TIMEOUT, free_urls, wait_for};

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use quorra::flags::{self, Asked};
-use quorra::urls::{Url, join};
+use quorra::transport::urls::{Url, join};
 
 use crate::binaries;
 use crate::cluster::{Directory, Member, free_urls, wait_for};

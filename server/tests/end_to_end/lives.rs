@@ -14,8 +14,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use quorra::client::{Client, Limits, Request};
-use quorra::urls::Url;
+use quorra::transport::client::{Client, Limits, Request};
+use quorra::transport::urls::Url;
 use quorra_core::random::Random;
 use serde_json::{Value, json};
 

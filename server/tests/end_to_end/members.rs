@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use quorra::client::{self, HttpResponse, Request};
-use quorra::urls::Url;
+use quorra::transport::client::{self, HttpResponse, Request};
+use quorra::transport::urls::Url;
 use serde_json::{Value, json};
 
 use crate::api::Api;

@@ -4,8 +4,8 @@
 use std::fs;
 use std::path::PathBuf;
 
-use quorra::client::{self, Request};
-use quorra::urls::Url;
+use quorra::transport::client::{self, Request};
+use quorra::transport::urls::Url;
 
 use crate::cluster::{Cluster, Directory, Member, REQUEST_TIMEOUT, free_urls, wait_for};
 use crate::json::Json;

@@ -6,8 +6,8 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 
-use quorra::client::{self, HttpResponse, Request};
-use quorra::urls::Url;
+use quorra::transport::client::{self, HttpResponse, Request};
+use quorra::transport::urls::Url;
 
 use crate::cluster::{Cluster, Directory, Member, PATIENCE, REQUEST_TIMEOUT, free_urls, wait_for};
 

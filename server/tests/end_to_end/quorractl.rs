@@ -13,7 +13,7 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use quorra::client;
+use quorra::transport::client;
 
 use crate::binaries;
 use crate::cluster::{Cluster, Member, REQUEST_TIMEOUT, wait_for};

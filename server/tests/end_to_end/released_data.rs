@@ -7,7 +7,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use quorra::client::{self, Request};
+use quorra::transport::client::{self, Request};
 use quorra_core::format::Level;
 use serde_json::Value;
 

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use quorra::client::{self, Client, Limits, Request};
+use quorra::transport::client::{self, Client, Limits, Request};
 use serde_json::{Value, json};
 
 use crate::api::Api;
@@ -15,7 +15,11 @@ use crate::cluster::{Cluster, Member, REQUEST_TIMEOUT, wait_for};
 use crate::etcdctl::{etcdctl, is_installed};
 
 /// Asks a method of the gateway.
-pub(crate) fn ask(client: &quorra::urls::Url, path: &str, body: &Value) -> Option<String> {
+pub(crate) fn ask(
+    client: &quorra::transport::urls::Url,
+    path: &str,
+    body: &Value,
+) -> Option<String> {
     let (path, body) = (format!("/v3/{path}"), body.to_string());
     let content_type = "application/json";
     let request = Request { method: "POST", path: &path, content_type, body: body.as_bytes() };
@@ -23,12 +27,12 @@ pub(crate) fn ask(client: &quorra::urls::Url, path: &str, body: &Value) -> Optio
     (answer.status == 200).then(|| answer.text())
 }
 
-pub(crate) fn read(client: &quorra::urls::Url, path: &str, body: &Value) -> Value {
+pub(crate) fn read(client: &quorra::transport::urls::Url, path: &str, body: &Value) -> Value {
     wait_for(path, || serde_json::from_str(&ask(client, path, body)?).ok())
 }
 
 /// Writes a history with updates, deletions, a lease, a multi-page value and a compaction.
-pub(crate) fn fill(client: &quorra::urls::Url) {
+pub(crate) fn fill(client: &quorra::transport::urls::Url) {
     let text = |text: &str| json!(STANDARD.encode(text));
     read(client, "lease/grant", &json!({"ID": "7", "TTL": "600"}));
     for n in 0..300 {
@@ -43,19 +47,19 @@ pub(crate) fn fill(client: &quorra::urls::Url) {
 }
 
 /// The KV hash and the lease's keys, which are equal on members with the same history.
-pub(crate) fn facts(client: &quorra::urls::Url) -> [String; 2] {
+pub(crate) fn facts(client: &quorra::transport::urls::Url) -> [String; 2] {
     let hash = read(client, "maintenance/hashkv", &json!({}));
     [hash["hash"].to_string(), lease_keys(client)]
 }
 
 /// The same of one that may be etcd 3.4, whose gateway has no `HashKV`.
-fn facts_by_etcdctl(client: &quorra::urls::Url) -> [String; 2] {
+fn facts_by_etcdctl(client: &quorra::transport::urls::Url) -> [String; 2] {
     let told = etcdctl("3", &client.address, &["endpoint", "hashkv"], "");
     let (_, hash) = told.trim().split_once(", ").expect("an endpoint and its hash");
     [hash.to_string(), lease_keys(client)]
 }
 
-fn lease_keys(client: &quorra::urls::Url) -> String {
+fn lease_keys(client: &quorra::transport::urls::Url) -> String {
     let lease = read(client, "lease/timetolive", &json!({"ID": "7", "keys": true}));
     let keys = lease["keys"].as_array().into_iter().flatten();
     let mut keys: Vec<_> = keys.map(ToString::to_string).collect();
@@ -65,7 +69,7 @@ fn lease_keys(client: &quorra::urls::Url) -> String {
 }
 
 /// Takes a snapshot through the gateway.
-fn save(client: &quorra::urls::Url, path: &Path) {
+fn save(client: &quorra::transport::urls::Url, path: &Path) {
     let told = wait_for("a snapshot", || ask(client, "maintenance/snapshot", &json!({})));
     write_parts(&told, path);
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 
-use quorra::client::{Client, Limits, Request};
+use quorra::transport::client::{Client, Limits, Request};
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, Member, REQUEST_TIMEOUT};

@@ -6,7 +6,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use quorra::urls::Url;
+use quorra::transport::urls::Url;
 use quorra_net::http::{Headers, Request};
 use quorra_net::http1::client::{Connection, Event, Question};
 

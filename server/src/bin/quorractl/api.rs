@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use quorra::client::{Limits, Request};
+use quorra::transport::client::{Limits, Request};
 use serde_json::{Value, json};
 
 use crate::endpoints::Endpoint;

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorra::client::Client;
-pub(crate) use quorra::client::reason::{describe, is_distrust};
-use quorra::dns::{self, Resolver};
-use quorra::flags::ServiceRecords;
-use quorra::tls::{ClientTls, ClientTlsOptions};
-use quorra::urls::Url;
+use quorra::transport::client::Client;
+pub(crate) use quorra::transport::client::reason::{describe, is_distrust};
+use quorra::transport::dns::ServiceRecords;
+use quorra::transport::dns::{self, Resolver};
+use quorra::transport::tls::{ClientTls, ClientTlsOptions};
+use quorra::transport::urls::Url;
 
 use crate::endpoints::Endpoint;
 use crate::flags::Flags;

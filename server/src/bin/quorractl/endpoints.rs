@@ -1,6 +1,6 @@
 //! Where the servers are: flags, environment, SRV records.
 
-pub(crate) use quorra::grpc::Endpoint;
+pub(crate) use quorra::transport::grpc::Endpoint;
 
 use crate::flags::Flags;
 

@@ -48,7 +48,7 @@ pub(crate) fn count(name: &'static str, help: &'static str) -> Arg {
 /// A flag with a number of bytes, which may have a unit. It is read like a [`number`].
 pub(crate) fn size(name: &'static str, help: &'static str) -> Arg {
     let parse = |text: &str| {
-        let bytes = integer(text).or_else(|| quorra::units::size(text));
+        let bytes = integer(text).or_else(|| quorra::util::units::size(text));
         bytes.ok_or("expected a number of bytes, or a size such as 5MB or 2GiB")
     };
     valued(name, help).value_name("SIZE").value_parser(parse)
@@ -58,7 +58,7 @@ pub(crate) fn size(name: &'static str, help: &'static str) -> Arg {
 /// multiple of that unit, and is read like a [`number`].
 pub(crate) fn time_in(unit: Duration, name: &'static str, help: &'static str) -> Arg {
     let convert = move |text: &str| {
-        let (nanos, unit) = (quorra::units::duration(text)?.as_nanos(), unit.as_nanos());
+        let (nanos, unit) = (quorra::util::units::duration(text)?.as_nanos(), unit.as_nanos());
         i64::try_from(nanos / unit).ok().filter(|_| nanos.is_multiple_of(unit))
     };
     valued(name, help).value_parser(move |text: &str| {

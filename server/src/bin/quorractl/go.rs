@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde::Serialize;
 use serde_json::ser::{CharEscape, CompactFormatter, Formatter};
 
-pub(crate) use quorra::client::reason::system_error;
+pub(crate) use quorra::transport::client::reason::system_error;
 
 /// A document as `encoding/json` writes it: characters that mean something to HTML are escaped.
 pub(crate) fn json(document: &impl Serialize) -> String {
@@ -190,7 +190,7 @@ fn number_error(function: &str, text: &str, error: &ParseIntError) -> String {
 
 /// `time.ParseDuration` with days, weeks and years, and without negative ones: `300ms`, `2h45m`, `7d`.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    quorra::units::duration(text)
+    quorra::util::units::duration(text)
         .ok_or_else(|| "expected a duration such as 5s, 300ms or 1m30s".into())
 }
 

@@ -2,7 +2,7 @@
 
 use clap::builder::StyledStr;
 use clap::{Arg, Command};
-use quorra::manual::{Manual, wrapped};
+use quorra::util::manual::{Manual, wrapped};
 
 use crate::api::Api;
 use crate::{command, flags, insight};

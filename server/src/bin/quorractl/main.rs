@@ -162,7 +162,7 @@ fn refusal(api: Api, path: &[&str], error: &clap::Error) -> Failure {
             "{verb} is a subcommand of the v2 API. Run: quorractl --api 2 {verb}"
         )),
         Api::V3 => {
-            let program = quorra::program::etcd_name().unwrap_or("quorractl");
+            let program = quorra::util::program::etcd_name().unwrap_or("quorractl");
             let parent = [&[program], path].concat().join(" ");
             Failure::usage(format!(
                 "unknown command \"{verb}\" for \"{parent}\"\nRun '{parent} --help' for usage."

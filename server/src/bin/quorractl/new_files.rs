@@ -6,7 +6,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorra::tls::Issued;
+use quorra::transport::tls::Issued;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGXFSZ};
 
 pub(crate) const PRIVATE: u32 = 0o600;
@@ -72,5 +72,5 @@ fn create<'a>(
     let mut file = File::options().write(true).create_new(true).mode(mode).open(path)?;
     created.push(path);
     file.write_all(content)?;
-    quorra::os::sync_all(&file)
+    quorra::system::os::sync_all(&file)
 }

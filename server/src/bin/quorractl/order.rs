@@ -49,7 +49,7 @@ pub(crate) fn subcommands_first<'a>(arguments: &mut [OsString], root: &'a Comman
 /// The subcommand with this name, or the only one that begins with it. Under the name of one of etcd's
 /// tools, a prefix only has to be unique among the subcommands of that tool.
 fn subcommand<'a>(command: &'a Command, word: &str) -> Option<&'a Command> {
-    let is_etcds = |name: &str| match quorra::program::etcd_name() {
+    let is_etcds = |name: &str| match quorra::util::program::etcd_name() {
         Some("etcdutl") => ETCDUTL.split(' ').any(|it| it == name),
         Some(_) => ETCDCTL_OTHERS.split(' ').chain(ETCDCTL_GROUPS).any(|it| it == name),
         None => false,

@@ -4,7 +4,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::Path;
 
-use quorra::shell::quote;
+use quorra::util::shell::quote;
 use walkdir::WalkDir;
 
 /// Gives the contents of a restored directory to its owner. If root has created the directory within

@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal, Write};
 
-use quorra::password_file::PasswordFile;
+use quorra::util::password_file::PasswordFile;
 
 use crate::failure::Failure;
 use crate::flags::Flags;
@@ -16,7 +16,7 @@ pub(crate) fn of_user(
     let password = match (flags.text_or("password", &["PASSWORD"]), path(flags)) {
         (None, None) => return credentials(user, "Password: ", out),
         (Some(password), None) => password.to_owned(),
-        (None, Some(file)) => quorra::password_file::read(file.as_ref())
+        (None, Some(file)) => quorra::util::password_file::read(file.as_ref())
             .map_err(|error| Failure::new(1, format!("Error: --password-file {file}: {error}")))?,
         (Some(_), Some(_)) => {
             return Err(Failure::new(1, "Error: give only one of --password and --password-file"));

@@ -1,6 +1,6 @@
 //! Generates `docs/reference/quorractl.md` from the command line, and checks that it is current.
 
-#[path = "../../generated_page.rs"]
+#[path = "../../util/generated_page.rs"]
 mod generated_page;
 
 use std::collections::BTreeMap;

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 
 use clap::Arg;
 use jiff::tz::{Offset, TimeZone};
-use quorra::backup::{Access, Location, Wanted};
+use quorra::jobs::backup::{Access, Location};
+use quorra::restore::Wanted;
 use quorra_core::backup::{Goal, Piece, PointName};
 use quorra_core::time::WallTime;
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::urls::{Scheme, Url};
+use crate::transport::urls::{Scheme, Url};
 
 /// A discovery URL, taken apart.
 #[derive(Clone, Debug, PartialEq, Eq)]

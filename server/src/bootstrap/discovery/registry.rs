@@ -9,8 +9,8 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::endpoint::Endpoint;
-use crate::client::{self, ClientError, HttpResponse, Request};
-use crate::urls::Url;
+use crate::transport::client::{self, ClientError, HttpResponse, Request};
+use crate::transport::urls::Url;
 
 /// How long a request may take (etcd).
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);

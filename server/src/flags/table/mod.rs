@@ -7,7 +7,7 @@ mod others;
 mod working;
 
 use super::syntax;
-use crate::urls::Url;
+use crate::transport::urls::Url;
 use Kind::{Bool, Duration, Ignored, LongDuration, Number, OneOf, Origins, Size, Text, Urls};
 use others::{MOOT, REFUSED};
 use working::WORKING;
@@ -110,7 +110,7 @@ impl Flag {
         let is_negative = self.kind == Number && text.starts_with('-');
         match self.name {
             "discovery" if !text.contains(':') => Err("expected a URL".into()),
-            "log-output" => crate::logging::Output::parse_list(text).map(|_| ()),
+            "log-output" => crate::telemetry::logging::Output::parse_list(text).map(|_| ()),
             _ if is_negative && self.tolerates_invalid_value() => {
                 Err("expected a number that is not negative".into())
             }
@@ -155,9 +155,10 @@ impl Kind {
             Text | Ignored => return Ok(()),
             Bool => (syntax::boolean(text).is_some(), "true or false"),
             Number => (syntax::integer(text).is_some(), "an integer without a unit"),
-            Size => {
-                (crate::units::size(text).is_some(), "a number of bytes, or a size such as 2GiB")
-            }
+            Size => (
+                crate::util::units::size(text).is_some(),
+                "a number of bytes, or a size such as 2GiB",
+            ),
             Duration => (syntax::duration(text).is_some(), "a duration such as 500ms or 1h30m"),
             LongDuration => {
                 (syntax::signed_duration(text).is_some(), "a duration such as 10s, 1h30m or 7d")

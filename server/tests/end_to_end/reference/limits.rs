@@ -244,7 +244,7 @@ fn connections() -> Vec<Row> {
             "Client connections",
             format!(
                 "The open file limit minus {}",
-                integer("server/src/descriptors.rs", "RESERVED")
+                integer("server/src/system/descriptors.rs", "RESERVED")
             ),
             "New connections are closed. At startup the member raises its open file limit to the \
              hard limit.",
@@ -296,12 +296,12 @@ fn connections() -> Vec<Row> {
             "Work to verify a certificate chain",
             format!(
                 "{} possible issuers, and {} comparisons of names and policies",
-                count(integer("server/src/tls/x509/chain.rs", "CANDIDATES_MAX")),
-                count(integer("server/src/tls/x509/chain.rs", "COMPARISONS_MAX"))
+                count(integer("server/src/transport/tls/x509/chain.rs", "CANDIDATES_MAX")),
+                count(integer("server/src/transport/tls/x509/chain.rs", "COMPARISONS_MAX"))
             ),
             format!(
                 "The handshake fails. The log has at most {} of the reason for any refusal.",
-                size(integer("server/src/tls/reason.rs", "REASON_BYTES_MAX"))
+                size(integer("server/src/transport/tls/reason.rs", "REASON_BYTES_MAX"))
             ),
         ),
         row(
@@ -577,7 +577,7 @@ fn operations() -> Vec<Row> {
         ),
         row(
             "Spans that wait for the trace collector",
-            count(integer("server/src/otlp.rs", "QUEUE_SPANS_MAX")),
+            count(integer("server/src/telemetry/otlp.rs", "QUEUE_SPANS_MAX")),
             "Further spans are dropped, and their number is logged.",
         ),
     ]

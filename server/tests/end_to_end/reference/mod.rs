@@ -2,7 +2,7 @@
 //! The checks that the guarantees name exist.
 
 mod alerts;
-#[path = "../../../src/generated_page.rs"]
+#[path = "../../../src/util/generated_page.rs"]
 mod generated_page;
 mod guarantees;
 mod limits;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
-use quorra::client::{self, Request};
+use quorra::transport::client::{self, Request};
 
 use crate::api::Api;
 use crate::cluster::{Cluster, Member, REQUEST_TIMEOUT, free_urls, wait_for};

@@ -8,9 +8,9 @@ mod tools;
 
 use std::path::{Path, PathBuf};
 
-use quorra::client::{self, ClientError, HttpResponse, Request};
-use quorra::tls::ClientTls;
-use quorra::urls::{Scheme, Url};
+use quorra::transport::client::{self, ClientError, HttpResponse, Request};
+use quorra::transport::tls::ClientTls;
+use quorra::transport::urls::{Scheme, Url};
 
 use crate::cluster::{Cluster, Member, REQUEST_TIMEOUT, wait_for};
 use authority::{Authority, LOCAL, Pair, Subject, client, replace};
@@ -113,7 +113,7 @@ fn members_that_sign_their_own_certificates_form_a_cluster() {
         wait_for("a certificate", || certificate.exists().then_some(()));
         // A client can trust the self-signed certificate by using it as its CA.
         wait_for("all of it", || {
-            let tls = quorra::tls::ClientTlsOptions {
+            let tls = quorra::transport::tls::ClientTlsOptions {
                 trusted_ca_file: Some(certificate.clone()),
                 ..Default::default()
             };
@@ -143,7 +143,7 @@ fn plain_text_and_tls_tcp_and_unix_sockets_are_served_side_by_side() {
     let (unix, unixs) = (socket(Scheme::Unix, "plain.sock"), socket(Scheme::Unixs, "tls.sock"));
     let all = [secure, plain, unix, unixs];
     let peer = &member.peer;
-    let list = format!("--listen-client-urls={}", quorra::urls::join(&all));
+    let list = format!("--listen-client-urls={}", quorra::transport::urls::join(&all));
     let alone = format!("--initial-cluster={}={peer}", member.name);
     member.add_flags(&[list, alone]);
     for _ in 0..2 {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use quorra::client::{Client, Limits};
+use quorra::transport::client::{Client, Limits};
 
 use super::*;
 use crate::cluster::PATIENCE;

@@ -6,7 +6,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use clap::Command;
-use quorra::client::{Limits, Request};
+use quorra::transport::client::{Limits, Request};
 use serde_json::{Value, json};
 
 use super::source::{Source, number, text};

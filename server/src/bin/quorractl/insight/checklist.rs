@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use quorra::shell::quote;
-use quorra::tls::CertificateSummary;
+use quorra::transport::tls::CertificateSummary;
+use quorra::util::shell::quote;
 use serde_json::{Value, json};
 use time::{Duration, OffsetDateTime};
 

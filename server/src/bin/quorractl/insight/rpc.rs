@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use quorra::grpc::{Connection, Dialer};
-use quorra::tls::ClientTls;
+use quorra::transport::grpc::{Connection, Dialer};
+use quorra::transport::tls::ClientTls;
 use quorra_net::grpc::{Code, Status};
 use quorra_net::json;
 use quorra_net::proto::admin::{

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use quorra::client::{Client, ClientError, Limits, Request};
-use quorra::grpc::policy::{self, Attempt, Cause};
-use quorra::grpc::{CallError, Kind, wait};
-use quorra::password_file::PasswordFile;
+use quorra::transport::client::{Client, ClientError, Limits, Request};
+use quorra::transport::grpc::policy::{self, Attempt, Cause};
+use quorra::transport::grpc::{CallError, Kind, wait};
+use quorra::util::password_file::PasswordFile;
 use quorra_net::grpc::{Code, Status};
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;

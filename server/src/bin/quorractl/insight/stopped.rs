@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use quorra::data_dir::{SetAside, shell_word};
-use quorra::inspection::{Inspected, inspect_with_wal_dir};
+use quorra::restore::inspection::{Inspected, inspect_with_wal_dir};
+use quorra::storage::data_dir::{SetAside, shell_word};
 use quorra_core::replica::{RecoveryError, Replica};
 use quorra_net::arbitration;
 use serde_json::{Value, json};

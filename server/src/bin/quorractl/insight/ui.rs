@@ -11,8 +11,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use clap::Command;
-use quorra::client::{Client, Request};
-use quorra::entropy::Entropy;
+use quorra::system::entropy::Entropy;
+use quorra::transport::client::{Client, Request};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 

@@ -12,7 +12,7 @@ use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use clap::{ArgGroup, Command};
-use quorra::shell;
+use quorra::util::shell;
 use quorra_net::grpc::Code;
 use serde_json::{Value, json};
 

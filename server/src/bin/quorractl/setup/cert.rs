@@ -5,10 +5,10 @@ use std::fs;
 use std::io::Write;
 
 use clap::Command;
-use quorra::atomic_file::AtomicFile;
-use quorra::entropy::random_hex;
-use quorra::shell::quote;
-use quorra::tls::{Ca, CertificateSummary};
+use quorra::system::atomic_file::AtomicFile;
+use quorra::system::entropy::random_hex;
+use quorra::transport::tls::{Ca, CertificateSummary};
+use quorra::util::shell::quote;
 use serde_json::json;
 
 use super::directory::{Directory, SAN_FILE, SETTINGS_FILE, Side, checked_name};

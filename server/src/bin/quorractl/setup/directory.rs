@@ -5,8 +5,8 @@ use std::io::{ErrorKind, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use quorra::atomic_file::AtomicFile;
-use quorra::shell::quote;
+use quorra::system::atomic_file::AtomicFile;
+use quorra::util::shell::quote;
 
 use super::error::Error;
 

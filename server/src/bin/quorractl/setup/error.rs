@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use quorra::tls::CertificateError;
+use quorra::transport::tls::CertificateError;
 
 use super::env_file::SyntaxError;
 

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Command;
-use quorra::entropy::random_hex;
-use quorra::shell::quote;
-use quorra::tls::Ca;
+use quorra::system::entropy::random_hex;
+use quorra::transport::tls::Ca;
+use quorra::util::shell::quote;
 use serde_json::json;
 
 use super::directory::{Directory, SAN_FILE, SETTINGS_FILE, Side};

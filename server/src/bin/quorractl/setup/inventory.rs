@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use quorra::tls::{CertificateSummary, revoked_serials};
+use quorra::transport::tls::{CertificateSummary, revoked_serials};
 use serde_json::json;
 use time::OffsetDateTime;
 use walkdir::WalkDir;

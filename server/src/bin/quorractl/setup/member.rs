@@ -3,7 +3,7 @@
 use std::fs;
 use std::net::IpAddr;
 
-use quorra::tls::Ca;
+use quorra::transport::tls::Ca;
 use rustls::pki_types::DnsName;
 use serde_json::{Value, json};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use quorra::tls::{CertificateSummary, revoked_serials};
+use quorra::transport::tls::{CertificateSummary, revoked_serials};
 
 use super::directory::{self, Directory, SETTINGS_FILE, Side};
 use super::error::Error;

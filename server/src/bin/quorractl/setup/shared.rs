@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use quorra::backup::{Access, Location, Target};
 use quorra::flags::{self, Asked};
-use quorra::tls::revoked_serials;
+use quorra::jobs::backup::{Access, Location, Target};
+use quorra::transport::tls::revoked_serials;
 use sha2::{Digest, Sha256};
 
 use super::directory::{Directory, SETTINGS_FILE, Side};

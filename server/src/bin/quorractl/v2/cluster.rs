@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use quorra::client::{Client, ClientError, HttpResponse, Limits, Request};
+use quorra::transport::client::{Client, ClientError, HttpResponse, Limits, Request};
 use serde::Deserialize;
 
 use super::{BAD_CONNECTION, SERVER_ERROR, document, failed};

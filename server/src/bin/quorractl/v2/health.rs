@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use clap::Command;
-use quorra::client::{Client, Limits, Request};
+use quorra::transport::client::{Client, Limits, Request};
 use serde_json::Value;
 use signal_hook::consts::SIGINT;
 

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use clap::Command;
-use quorra::urls::Url;
+use quorra::transport::urls::Url;
 use serde_json::json;
 
 use super::cluster::{Call, CallError, Cluster, Member};
@@ -95,7 +95,7 @@ fn add(name: &str, url: &str, flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
 
 /// Fails unless the status is `good`. For a status in `others`, the error has the server's message.
 fn refused(
-    answer: &quorra::client::HttpResponse,
+    answer: &quorra::transport::client::HttpResponse,
     good: u16,
     others: &[u16],
 ) -> Result<(), CallError> {

@@ -13,7 +13,7 @@ mod watch;
 use std::io::Write;
 
 use clap::Command;
-use quorra::client::HttpResponse;
+use quorra::transport::client::HttpResponse;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 

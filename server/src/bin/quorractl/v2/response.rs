@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use quorra::client::HttpResponse;
+use quorra::transport::client::HttpResponse;
 use serde::{Deserialize, Serialize};
 
 use super::cluster::CallError;

@@ -7,7 +7,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use clap::Command;
-use quorra::backup::{short_time, timestamp};
+use quorra::jobs::backup::{short_time, timestamp};
 use quorra_core::time::WallTime;
 use quorra_net::proto::admin::{BackupRequest, BackupResponse};
 use serde_json::json;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Command;
-use quorra::client::{Limits, Request};
+use quorra::transport::client::{Limits, Request};
 use quorra_net::proto::{DeleteRangeRequest, DeleteRangeResponse, RangeRequest, RangeResponse};
 
 use super::client::{Client, Kind, wait};

@@ -3,9 +3,9 @@
 use std::ops::Deref;
 use std::time::Duration;
 
-pub(crate) use quorra::grpc::wait;
-pub(super) use quorra::grpc::{CallError, Kind};
-use quorra::grpc::{Dialer, Failover, Settings};
+pub(crate) use quorra::transport::grpc::wait;
+pub(super) use quorra::transport::grpc::{CallError, Kind};
+use quorra::transport::grpc::{Dialer, Failover, Settings};
 use quorra_net::grpc::Code;
 
 use super::{BAD_ARGUMENTS, BAD_CONNECTION, ERROR, failed};
@@ -129,7 +129,7 @@ impl Client {
     pub(super) fn of_other(
         &self,
         endpoint: Endpoint,
-        tls: Option<quorra::tls::ClientTls>,
+        tls: Option<quorra::transport::tls::ClientTls>,
         user: Option<(String, String)>,
     ) -> Result<Self, Failure> {
         let dialer = Dialer { tls, ..self.settings().dialer.clone() };
@@ -154,7 +154,10 @@ impl Client {
     }
 }
 
-fn dialer(flags: &Flags<'_>, tls: Option<quorra::tls::ClientTls>) -> Result<Dialer, Failure> {
+fn dialer(
+    flags: &Flags<'_>,
+    tls: Option<quorra::transport::tls::ClientTls>,
+) -> Result<Dialer, Failure> {
     let dial_timeout = seconds(flags, "dial-timeout", 2)?;
     Ok(Dialer {
         tls,

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use clap::Command;
-use quorra::data_dir::{DataDir, is_taken_over};
+use quorra::storage::data_dir::{DataDir, is_taken_over};
 use quorra_net::proto::{DefragmentRequest, DefragmentResponse};
 
 use super::client::{CallError, Client, Kind};

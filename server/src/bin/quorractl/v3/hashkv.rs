@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use clap::Command;
-use quorra::etcd::hash_history;
+use quorra::restore::etcd::hash_history;
 use quorra_core::store::v3::Hashed;
 
 use super::print::{Fields, Object, Out, Printable, Style, Table};

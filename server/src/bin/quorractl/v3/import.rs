@@ -7,7 +7,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use clap::Command;
-use quorra::shell;
+use quorra::util::shell;
 use quorra_core::limits::{IMPORT_GRACE_SECONDS, IMPORT_LISTED_MAX};
 use quorra_net::grpc::Code;
 use quorra_net::proto::admin::{ImportRequest, ImportResponse};

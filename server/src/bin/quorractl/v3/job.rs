@@ -8,8 +8,8 @@ use std::convert::Infallible;
 use std::io::{self, Write};
 use std::time::Duration;
 
-use quorra::os::{Process, exited_child, processes};
-pub(super) use quorra::os::{adopt_group, adopt_orphans};
+use quorra::system::os::{Process, exited_child, processes};
+pub(super) use quorra::system::os::{adopt_group, adopt_orphans};
 use rustix::process::{
     Pid, Signal, WaitId, WaitIdOptions, WaitOptions, getpid, kill_process, kill_process_group,
     waitid, waitpid,

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use quorra::grpc::Call;
+use quorra::transport::grpc::Call;
 use quorra_net::grpc::Code;
 use quorra_net::proto::{
     LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseRevokeRequest, LeaseRevokeResponse,

@@ -117,7 +117,7 @@ async fn execute(
         failed(ERROR, format!("cannot start the watchdog of {program}: {error}"))
     })?;
     drop(command);
-    let group = job::pid_of(&child).filter(|_| !quorra::os::ADOPTS_ORPHANS);
+    let group = job::pid_of(&child).filter(|_| !quorra::system::os::ADOPTS_ORPHANS);
     job::adopt_group(group);
     let cause = tokio::select! {
         biased;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use clap::Command;
 use prost::Message;
-use quorra::tls::{ClientTls, ClientTlsOptions};
+use quorra::transport::tls::{ClientTls, ClientTlsOptions};
 use quorra_net::proto::{
     DeleteRangeRequest, Event, PutRequest, RangeRequest, RequestOp, RequestOpKind, TxnRequest,
     TxnResponse, WatchCreateRequest, WatchResponse,

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use clap::Command;
-use quorra::urls::Url;
+use quorra::transport::urls::Url;
 use quorra_net::json::{Dialect, Json};
 use quorra_net::proto::{
     Declared, Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,

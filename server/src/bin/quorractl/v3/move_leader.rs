@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use clap::Command;
-use quorra::grpc::policy::{self, Attempt};
+use quorra::transport::grpc::policy::{self, Attempt};
 use quorra_net::proto::{
     Declared, MoveLeaderRequest, MoveLeaderResponse, StatusRequest, StatusResponse,
 };

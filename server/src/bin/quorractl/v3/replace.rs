@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use clap::Command;
-use quorra::replacement::Sockets;
+use quorra::bootstrap::replacement::Sockets;
 use quorra_net::procedures::{self, Error, Progress, Retirement, Step};
 use quorra_net::proto::Member;
 use serde_json::json;

@@ -4,8 +4,9 @@ use std::io::Write;
 use std::path::Path;
 
 use clap::{ArgGroup, Command};
-use quorra::backup::{Member, Revisions, timestamp};
 use quorra::flags::{self as server_flags, Asked, Config};
+use quorra::jobs::backup::timestamp;
+use quorra::restore::{Member, Revisions};
 use quorra_core::backup::Goal;
 use serde_json::json;
 
@@ -227,7 +228,8 @@ fn is_new(config: &Config) -> Result<bool, Failure> {
         return Ok(false);
     }
     if config.bootstrap_requires_all_members {
-        quorra::logging::start(&config.logging).map_err(|reason| failed(ERROR, reason))?;
+        quorra::telemetry::logging::start(&config.logging)
+            .map_err(|reason| failed(ERROR, reason))?;
     }
     quorra::bootstrap::may_restore(config).map_err(|reason| failed(ERROR, reason))
 }

@@ -18,7 +18,7 @@ use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use quorra::os::{self, KillTimer};
+use quorra::system::os::{self, KillTimer};
 use rustix::process::Pid;
 
 use super::{job, watchdog};

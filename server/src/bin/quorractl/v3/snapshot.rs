@@ -6,9 +6,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::Command;
-use quorra::atomic_file::AtomicFile;
-use quorra::etcd::{FileError, Restore, Restored, Snapshot, export, restore_with_wal_dir, salvage};
-use quorra::program;
+use quorra::restore::etcd::{Restore, Restored, export, restore_with_wal_dir, salvage};
+use quorra::storage::bolt_file::{FileError, Snapshot};
+use quorra::system::atomic_file::AtomicFile;
+use quorra::util::program;
 use quorra_core::store::bolt::Bolt;
 use quorra_core::store::import::{Survey, survey};
 use quorra_net::proto::{SnapshotRequest, SnapshotResponse};

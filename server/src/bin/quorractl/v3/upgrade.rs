@@ -4,7 +4,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use clap::Command;
-use quorra::backup::timestamp;
+use quorra::jobs::backup::timestamp;
 use quorra_core::time::WallTime;
 use quorra_net::grpc::Code;
 use quorra_net::proto::admin::{UpgradeMember, UpgradeRequest, UpgradeResponse};

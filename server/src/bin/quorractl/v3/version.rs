@@ -19,7 +19,7 @@ pub(super) fn command() -> Command {
 /// Runs the subcommand.
 pub(super) fn run(_: &[&str], _: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     // When installed as etcdctl or etcdutl, print that tool's version line, which scripts parse.
-    match quorra::program::etcd_name() {
+    match quorra::util::program::etcd_name() {
         Some(name) => writeln!(out, "{name} version: {VERSION}")?,
         None => writeln!(out, "quorractl version: {}", env!("CARGO_PKG_VERSION"))?,
     }

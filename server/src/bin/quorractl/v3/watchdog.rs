@@ -12,7 +12,7 @@ use std::pin::pin;
 use std::process::Stdio;
 use std::time::Duration;
 
-use quorra::os;
+use quorra::system::os;
 use rustix::process::{Pid, getpid, setsid};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorra::grpc::Call;
-use quorra::grpc::policy::Cause;
+use quorra::transport::grpc::Call;
+use quorra::transport::grpc::policy::Cause;
 use quorra_net::grpc::{Code, Status};
 use quorra_net::proto::{
     Event, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchRequestKind, WatchResponse,

@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use quorra::backup::{Target, short_time, timestamp};
+use quorra::jobs::backup::{Target, short_time, timestamp};
 use quorra_core::backup::{
     self, Catalog, Content, Fault, Listing, Omitted, Piece, PointName, Series, Store,
 };

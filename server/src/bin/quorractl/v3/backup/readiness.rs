@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use quorra::backup::{short_time, timestamp};
+use quorra::jobs::backup::{short_time, timestamp};
 use quorra_core::backup::{Goal, PointName};
 use quorra_core::time::WallTime;
 use quorra_net::proto::insight::{FindingsRequest, FindingsResponse};

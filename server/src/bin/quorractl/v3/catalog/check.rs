@@ -9,7 +9,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorra::tls::{ClientTls, ClientTlsOptions};
+use quorra::transport::tls::{ClientTls, ClientTlsOptions};
 use reqwest::{StatusCode, Url, redirect};
 use rustix::process::Pid;
 use rustls::{ClientConfig, RootCertStore};

@@ -44,7 +44,7 @@ pub(super) enum ReleaseError {
     #[error(
         "permission denied for the releases. To grant it, run: quorractl role grant-permission ROLE \
          {} --prefix {}",
-        .0, quorra::shell::quote(.1)
+        .0, quorra::util::shell::quote(.1)
     )]
     Denied(&'static str, String),
 }

@@ -52,7 +52,8 @@ impl Supervisor<'_> {
     ) -> Outcome {
         let mut stops = Signals::catch(&[Signal::TERM, Signal::INT])?;
         // Under `nohup`, each start of the program must inherit that SIGHUP is ignored.
-        let is_forwarded = |it: &Signal| *it != Signal::HUP || !quorra::os::ignores_signal(*it);
+        let is_forwarded =
+            |it: &Signal| *it != Signal::HUP || !quorra::system::os::ignores_signal(*it);
         let forwarded = Vec::from_iter(FORWARDED.into_iter().filter(is_forwarded));
         let _dropped_while_no_program_runs = Signals::catch(&forwarded)?;
         tokio::select! {

@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::Path;
 
-use quorra::os::Acl;
+use quorra::system::os::Acl;
 
 use crate::v3::config::directory::metadata;
 

@@ -46,7 +46,7 @@ pub(super) fn add(environment: &mut Environment<'_>, shared: &SharedInputs) {
     add_conversion("b64decode", |text| Ok(decode_base64(text)?.into()));
     add_conversion("shellquote", |text| match text.contains('\0') {
         true => Err("contains a NUL byte, which a shell cannot hold".into()),
-        false => Ok(quorra::shell::quote(text).into()),
+        false => Ok(quorra::util::shell::quote(text).into()),
     });
     add_scalar_conversions(environment, shared);
 }

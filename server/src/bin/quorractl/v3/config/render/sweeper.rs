@@ -20,7 +20,7 @@ pub(crate) const ROLE: &str = "--remove-replaced-directories";
 
 /// Removes the directories at once if no process can stay behind, as in a container that is exiting.
 pub(super) fn start(place: &Place) {
-    let binary = quorra::os::own_binary_path().filter(|_| std::process::id() != 1);
+    let binary = quorra::system::os::own_binary_path().filter(|_| std::process::id() != 1);
     let is_started = binary.is_some_and(|binary| {
         let mut command = Command::new(binary);
         command.arg0("quorractl").arg(ROLE).arg(&place.path).current_dir("/").process_group(0);

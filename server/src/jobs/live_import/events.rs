@@ -1,0 +1,60 @@
+//! Receives and buffers the responses of a watch on the source.
+
+use std::sync::Arc;
+
+use prost::Message;
+use quorra_net::procedures::import;
+use quorra_net::proto::WatchResponse;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::JoinHandle;
+
+use crate::transport::grpc::Call;
+
+/// The limit on buffered events. Beyond it, backpressure leaves them at the source.
+const QUEUE_BYTES: u32 = 64 << 20;
+
+type Received = Result<(WatchResponse, OwnedSemaphorePermit), String>;
+
+/// A task that is canceled when this is dropped.
+pub(super) struct Task<T>(pub(super) JoinHandle<T>);
+
+impl<T> Drop for Task<T> {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+pub(crate) struct Events {
+    _reader: Task<()>,
+    received: UnboundedReceiver<Received>,
+}
+
+impl Events {
+    pub(super) fn read(call: Call) -> Self {
+        let (sender, received) = unbounded_channel();
+        Self { _reader: Task(tokio::spawn(read(call, sender))), received }
+    }
+}
+
+impl import::Events for Events {
+    async fn next(&mut self) -> Result<WatchResponse, String> {
+        let received = self.received.recv().await.ok_or("the source has closed it")?;
+        received.map(|(response, _room)| response)
+    }
+}
+
+async fn read(mut call: Call, sender: UnboundedSender<Received>) {
+    let room = Arc::new(Semaphore::new(QUEUE_BYTES as usize));
+    loop {
+        let response = match call.next::<WatchResponse>().await {
+            Ok(Some(response)) => response,
+            Ok(None) => return,
+            Err(status) => return drop(sender.send(Err(status.message.into()))),
+        };
+        let bytes = response.encoded_len() + size_of_val(response.events.as_slice());
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(QUEUE_BYTES);
+        let Ok(permit) = Arc::clone(&room).acquire_many_owned(bytes).await else { return };
+        let _dropped = sender.send(Ok((response, permit)));
+    }
+}

@@ -1,0 +1,8 @@
+//! The work that the replica delegates to background threads: backup, live import, password hashing
+//! and JWTs. [`workers`] dispatches it.
+
+pub mod backup;
+pub(crate) mod courier;
+pub mod live_import;
+pub mod tokens;
+pub mod workers;

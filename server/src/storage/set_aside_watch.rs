@@ -1,0 +1,86 @@
+//! Tells the member and its operator which states are set aside. An operator may delete them at any
+//! time. A thread of its own lists them, so that a hung disk does not block the event loop.
+
+use std::io;
+use std::sync::mpsc::{Receiver, channel};
+use std::time::Duration;
+
+use quorra_net::statistics::SetAsideState;
+
+use crate::storage::data_dir::{Paths, SetAside};
+use crate::system::threads;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Sends every listing, and calls `wake` if it has changed. An unchanged one is news to the member if a
+/// state was set aside and deleted between two listings.
+pub(crate) fn watch(
+    paths: &Paths,
+    wake: impl Fn() + Send + 'static,
+) -> io::Result<Receiver<Vec<SetAsideState>>> {
+    let (paths, (sender, receiver)) = (paths.clone(), channel());
+    let watch = move || {
+        let mut known: Vec<SetAside> = Vec::new();
+        loop {
+            let states = SetAside::list(&paths);
+            let is_new = |state: &&SetAside| known.iter().all(|it| it.number != state.number);
+            states.iter().filter(is_new).for_each(log);
+            if sender.send(states.iter().map(describe).collect()).is_err() {
+                return;
+            }
+            if states != known {
+                wake();
+                known = states;
+            }
+            if !threads::sleep(INTERVAL) {
+                return;
+            }
+        }
+    };
+    threads::spawn("set-aside", watch)?;
+    Ok(receiver)
+}
+
+pub(crate) fn log(state: &SetAside) {
+    if state.is_outvoted() {
+        log::warn!(
+            "a quorum had another state than this member, or could not show that it has all \
+             committed writes. If members were started from older copies of their data \
+             directories, {} may be the only copy of some writes",
+            state.directory.display()
+        );
+    }
+    log::warn!(
+        "a repair has set aside this member's previous state in {}. To export it, run: {} ; when \
+         you no longer need it, run: {}",
+        state.directory.display(),
+        state.export_command(),
+        state.deletion_command()
+    );
+}
+
+fn describe(state: &SetAside) -> SetAsideState {
+    let mut described = SetAsideState::default();
+    described.number = state.number;
+    described.files = state.paths().count() as u64;
+    described.is_outvoted = state.is_outvoted();
+    described.directory = state.directory.display().to_string();
+    described.export_command = state.export_command();
+    described.deletion_command = state.deletion_command();
+    described
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::util::scratch::Scratch;
+
+    #[test]
+    fn an_unchanged_listing_is_sent_again() {
+        let scratch = Scratch::new("set-aside-watch");
+        let listings = watch(&Paths::new(&scratch.0, None), || {}).expect("the thread starts");
+        for _ in 0..2 {
+            assert_eq!(listings.recv_timeout(60 * INTERVAL).map(|it| it.len()), Ok(0));
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! A connection to one member, and how it is made.
+
+use std::io;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use h2::client::{Builder, SendRequest};
+use quorra_net::grpc::{CONTENT_TYPE, Code, Status};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpStream, UnixStream};
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+use super::Call;
+use crate::transport::client::ClientError;
+use crate::transport::tls::{self, ClientTls, ClientTlsOptions};
+use crate::transport::urls::{Scheme, Url};
+
+/// The HTTP/2 flow-control windows, per stream and per connection.
+const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
+
+/// How connections are made, and when one counts as dead.
+#[derive(Clone, Debug)]
+pub struct Dialer {
+    /// The CAs and client certificate for TLS URLs. `None` means the system's CAs and no certificate.
+    pub tls: Option<ClientTls>,
+    /// The longest that connecting may take.
+    pub timeout: Duration,
+    /// The interval between keepalive pings while calls are open.
+    pub keepalive_time: Duration,
+    /// How long to wait for a ping's acknowledgment before closing the connection.
+    pub keepalive_timeout: Duration,
+    /// The maximum size of a response message.
+    pub message_bytes_max: usize,
+}
+
+/// An open connection.
+#[derive(Clone, Debug)]
+pub struct Connection {
+    requests: SendRequest<Bytes>,
+    /// Where the calls go: scheme and authority.
+    origin: String,
+    message_bytes_max: usize,
+    /// Each open call holds a strong reference, so the keepalive task can tell whether there are any.
+    calls: Weak<()>,
+    /// The content of the dialer's TLS files when it was opened.
+    tls: Option<Arc<rustls::ClientConfig>>,
+}
+
+impl Connection {
+    /// Connects to where a URL points.
+    ///
+    /// # Errors
+    /// If the connection or the TLS handshake fails or times out.
+    pub async fn open(url: &Url, dialer: &Dialer) -> Result<Self, ClientError> {
+        Self::open_probing(url, dialer, false).await
+    }
+
+    /// With `probes`, the server must also answer a ping: the kernel accepts connections for a
+    /// process that hangs.
+    pub(super) async fn open_probing(
+        url: &Url,
+        dialer: &Dialer,
+        probes: bool,
+    ) -> Result<Self, ClientError> {
+        let tls = dialer.tls.as_ref().map(ClientTls::current);
+        let dialed = match timeout(dialer.timeout, Self::dial(url, dialer, probes)).await {
+            Ok(dialed) => dialed.map(|connection| Self { tls, ..connection }),
+            Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "timed out")),
+        };
+        dialed.map_err(|error| ClientError::Dial(url.address.clone(), error))
+    }
+
+    /// Whether the TLS files have changed since `dialer` opened it.
+    pub(super) fn has_outdated_tls(&self, dialer: &Dialer) -> bool {
+        let both = self.tls.as_ref().zip(dialer.tls.as_ref());
+        both.is_some_and(|(used, files)| !Arc::ptr_eq(used, &files.current()))
+    }
+
+    async fn dial(url: &Url, dialer: &Dialer, probes: bool) -> io::Result<Self> {
+        match url.scheme {
+            Scheme::Http | Scheme::Https => {
+                let stream = TcpStream::connect(&url.address).await?;
+                stream.set_nodelay(true)?;
+                Self::secure(stream, url, dialer, probes).await
+            }
+            Scheme::Unix | Scheme::Unixs => {
+                Self::secure(UnixStream::connect(&url.address).await?, url, dialer, probes).await
+            }
+        }
+    }
+
+    async fn secure<S>(stream: S, url: &Url, dialer: &Dialer, probes: bool) -> io::Result<Self>
+    where
+        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    {
+        let host = match url.scheme {
+            Scheme::Http | Scheme::Unix => {
+                return Self::shake_hands(stream, url, dialer, probes).await;
+            }
+            Scheme::Https => url.host(),
+            // A socket path is not a host name, and the server is local.
+            Scheme::Unixs => "localhost",
+        };
+        let (config, name) = match &dialer.tls {
+            Some(tls) => tls.for_http2(host)?,
+            None => ClientTls::new(ClientTlsOptions::default())
+                .map_err(io::Error::other)?
+                .for_http2(host)?,
+        };
+        let connected = TlsConnector::from(config).connect(name, stream).await;
+        Self::shake_hands(connected.map_err(tls::readable)?, url, dialer, probes).await
+    }
+
+    async fn shake_hands<S>(stream: S, url: &Url, dialer: &Dialer, probes: bool) -> io::Result<Self>
+    where
+        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    {
+        let mut builder = Builder::new();
+        builder
+            .enable_push(false)
+            .initial_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+        let shaken = builder.handshake::<_, Bytes>(stream).await;
+        let (requests, mut connection) = shaken.map_err(io::Error::other)?;
+        let open = Arc::new(());
+        let mut pings = connection.ping_pong().expect("nobody has taken it before");
+        if probes {
+            let answered = tokio::select! {
+                biased;
+                ended = &mut connection => ended.map(|()| false),
+                pong = pings.ping(h2::Ping::opaque()) => pong.map(|_| true),
+            };
+            if !answered.map_err(io_error)? {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
+        let (calls, dialer_of) = (Arc::downgrade(&open), dialer.clone());
+        tokio::spawn(async move {
+            let answers = async {
+                loop {
+                    tokio::time::sleep(dialer_of.keepalive_time).await;
+                    // This task holds one reference itself. Servers treat pings without open calls as abuse.
+                    let ping = pings.ping(h2::Ping::opaque());
+                    if Arc::strong_count(&open) > 1
+                        && !matches!(timeout(dialer_of.keepalive_timeout, ping).await, Ok(Ok(_)))
+                    {
+                        return;
+                    }
+                }
+            };
+            // When either future ends, the connection is dropped, which fails its open calls.
+            tokio::select! {
+                _ = connection => {}
+                () = answers => {}
+            }
+        });
+        let (scheme, authority) = match url.scheme {
+            Scheme::Http => ("http", url.address.as_str()),
+            Scheme::Https => ("https", url.address.as_str()),
+            Scheme::Unix => ("http", "localhost"),
+            Scheme::Unixs => ("https", "localhost"),
+        };
+        let origin = format!("{scheme}://{authority}");
+        Ok(Self { requests, origin, message_bytes_max: dialer.message_bytes_max, calls, tls: None })
+    }
+
+    /// Starts a call of a method such as `etcdserverpb.KV/Range`, with this metadata.
+    ///
+    /// # Errors
+    /// The connection is over; nothing was sent.
+    pub async fn call(
+        &self,
+        method: &str,
+        metadata: &[(&'static str, String)],
+    ) -> Result<Call, Status> {
+        let lost = |error: h2::Error| {
+            Status::new(Code::Unavailable, format!("transport is closing: {error}"))
+        };
+        let mut requests = self.requests.clone().ready().await.map_err(lost)?;
+        let mut request = http::Request::post(format!("{}/{method}", self.origin))
+            .header("content-type", CONTENT_TYPE)
+            .header("te", "trailers")
+            .header("user-agent", concat!("quorra/", env!("CARGO_PKG_VERSION")));
+        for (name, value) in metadata {
+            request = request.header(*name, value);
+        }
+        let request = request.body(()).map_err(|error| {
+            Status::new(Code::Internal, format!("cannot encode the request: {error}"))
+        })?;
+        let (answer, out) = requests.send_request(request, false).map_err(lost)?;
+        Ok(Call::new(answer, out, self.message_bytes_max, self.calls.upgrade().unwrap_or_default()))
+    }
+}
+
+/// Keeps the kind, which shows whether TLS has failed.
+fn io_error(error: h2::Error) -> io::Error {
+    io::Error::new(error.get_io().map_or(io::ErrorKind::Other, io::Error::kind), error)
+}
