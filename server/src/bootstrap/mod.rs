@@ -131,7 +131,7 @@ pub fn peer_urls(config: &Config) -> Result<Vec<Url>, String> {
 
 /// The first configuration of a member of a new cluster, from the flags of `snapshot restore`. No
 /// other member is asked.
-pub(crate) fn founder(
+pub(crate) fn initial_member(
     name: &str,
     initial_cluster: &str,
     token: &str,

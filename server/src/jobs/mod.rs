@@ -2,7 +2,7 @@
 //! and JWTs. [`workers`] dispatches it.
 
 pub mod backup;
-pub(crate) mod courier;
 pub mod live_import;
+pub(crate) mod result_sender;
 pub mod tokens;
 pub mod workers;

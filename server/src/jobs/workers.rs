@@ -16,8 +16,8 @@ use quorra_core::store::v2::auth::PasswordHash;
 use quorra_core::time::WallTime;
 
 use crate::jobs::backup;
-use crate::jobs::courier::Courier;
 use crate::jobs::live_import::Importer;
+use crate::jobs::result_sender::ResultSender;
 use crate::jobs::tokens::Tokens;
 use crate::system::entropy::Entropy;
 use crate::system::threads;
@@ -37,7 +37,7 @@ pub struct Workers {
     /// `None` unless tokens are JWTs.
     tokens: Option<Sender<(JobId, Job)>>,
     results: Receiver<(JobId, JobResult)>,
-    courier: Courier,
+    result_sender: ResultSender,
     pub(crate) backups: Option<backup::Worker>,
     pub(crate) importer: Option<Importer>,
 }
@@ -54,21 +54,21 @@ impl Workers {
         let (jobs, queue) = channel();
         let (sender, results) = channel();
         let queue = Arc::new(Mutex::new(queue));
-        let courier = Courier::new(sender, wake);
+        let result_sender = ResultSender::new(sender, wake);
         for _ in 0..PASSWORD_JOBS_MAX {
-            let (queue, courier) = (Arc::clone(&queue), courier.clone());
+            let (queue, result_sender) = (Arc::clone(&queue), result_sender.clone());
             let work = move || {
                 while let Some((id, hashing)) = next(&queue) {
-                    courier.deliver(id, perform(hashing, cost));
+                    result_sender.deliver(id, perform(hashing, cost));
                 }
             };
             threads::spawn("password", work)?;
         }
         let tokens = tokens.map(|tokens| {
-            let ((jobs, queue), courier) = (channel(), courier.clone());
+            let ((jobs, queue), result_sender) = (channel(), result_sender.clone());
             let work = move || {
                 while let Ok((id, job)) = queue.recv() {
-                    courier.deliver(id, with_token(&tokens, job));
+                    result_sender.deliver(id, with_token(&tokens, job));
                 }
             };
             threads::spawn("token", work).map(|_| jobs)
@@ -78,14 +78,14 @@ impl Workers {
             jobs,
             tokens: tokens.transpose()?,
             results,
-            courier,
+            result_sender,
             backups: None,
             importer: None,
         })
     }
 
-    pub(crate) fn courier(&self) -> Courier {
-        self.courier.clone()
+    pub(crate) fn result_sender(&self) -> ResultSender {
+        self.result_sender.clone()
     }
 
     /// Runs a cheap job inline and returns its result. Queues any other job for a worker thread.

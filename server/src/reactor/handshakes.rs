@@ -4,11 +4,11 @@
 //! for peer listeners and one for all others run the handshakes, and pass established connections to the
 //! reactor. A flood of clients delays other clients, but not heartbeats or peers that reconnect.
 //!
-//! A connection in its handshake is called a guest. An idle guest is cheaper to open than to keep, so it is
-//! the first to be evicted when new connections need its slot.
+//! An idle connection is cheaper to open than to keep, so it is the first to be evicted when new connections
+//! need its slot.
 //!
 //! # Invariants
-//! - The number of guests is limited. A new one evicts the oldest guest that has not sent a complete
+//! - The number of handshakes is limited. A new one evicts the oldest connection that has not sent a complete
 //!   `ClientHello` or was refused. If there are few of those, new connections wait in the listen backlog
 //!   until a handshake finishes or is evicted for being slow.
 //! - Every handshake completes or fails in bounded time.
@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 use mio::{Events, Interest, Poll, Token, Waker};
 use quorra_net::host::Listener;
 
-use super::guest::{Guest, Newcomer, Progress};
+use super::handshake::{Handshake, NewConnection, Progress};
 use super::listeners::{ACCEPTED_MAX, Listening, Secure};
 use super::rejections::Rejections;
 use super::socket::Socket;
@@ -46,18 +46,18 @@ const LINGER: Duration = Duration::from_millis(500);
 /// How long accepting pauses when file descriptors or memory run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The capacity of the queue of established connections. The reactor drains it whenever it is woken.
-const NEWCOMERS_MAX: usize = 64;
+const NEW_CONNECTIONS_MAX: usize = 64;
 /// The most events that one poll returns. The rest stay queued in the kernel.
 const EVENTS_MAX: usize = 256;
 
 const WAKER: Token = Token(usize::MAX);
-/// Listeners have this token and those below it; guests count up from zero.
+/// Listeners have this token and those below it; handshakes count up from zero.
 const FIRST_LISTENER: usize = usize::MAX - 1;
 
 /// The reactor's handle to the handshake threads.
 #[derive(Debug)]
 pub(super) struct Handshakes {
-    newcomers: Receiver<Newcomer>,
+    new_connections: Receiver<NewConnection>,
     /// When set, the threads exit at their next wakeup.
     is_closed: Arc<AtomicBool>,
     wakers: Vec<Arc<Waker>>,
@@ -78,16 +78,18 @@ impl Handshakes {
         under_way_max: usize,
         waker: &Arc<Waker>,
     ) -> io::Result<Self> {
-        let (sender, newcomers) = sync_channel(NEWCOMERS_MAX);
+        let (sender, new_connections) = sync_channel(NEW_CONNECTIONS_MAX);
         let (peers, clients): (Vec<_>, Vec<_>) =
             listeners.into_iter().partition(|listening| listening.kind() == Listener::Peer);
-        let mut handshakes = Self { newcomers, is_closed: Arc::default(), wakers: Vec::new() };
+        let mut handshakes =
+            Self { new_connections, is_closed: Arc::default(), wakers: Vec::new() };
         for (name, listeners) in [("tls-peers", peers), ("tls-clients", clients)] {
             if !listeners.is_empty() {
-                let porch = Porch::new(listeners, under_way_max, sender.clone(), waker.clone())?;
-                handshakes.wakers.push(Arc::clone(&porch.waker));
+                let thread =
+                    HandshakeThread::new(listeners, under_way_max, sender.clone(), waker.clone())?;
+                handshakes.wakers.push(Arc::clone(&thread.waker));
                 let is_closed = Arc::clone(&handshakes.is_closed);
-                threads::spawn(name, move || porch.run(&is_closed))?;
+                threads::spawn(name, move || thread.run(&is_closed))?;
             }
         }
         Ok(handshakes)
@@ -95,44 +97,44 @@ impl Handshakes {
 
     /// The next established connection. A turn can safely drain the queue, because the reactor takes over
     /// connections faster than handshakes produce them.
-    pub(super) fn next(&self) -> Option<Newcomer> {
-        self.newcomers.try_recv().ok()
+    pub(super) fn next(&self) -> Option<NewConnection> {
+        self.new_connections.try_recv().ok()
     }
 }
 
 /// The reactor has stopped.
 struct Gone;
 
-/// The result of checking a guest's source address against its certificate.
+/// The result of checking a connection's source address against its certificate.
 type Verdict = (Token, Result<(), String>);
 
-/// The state of one handshake thread: its listeners and its guests.
-struct Porch {
+/// The state of one handshake thread: its listeners and its handshakes.
+struct HandshakeThread {
     poll: Poll,
     listeners: Vec<Listening>,
     /// No accepting before this time.
     accept_after: Instant,
-    guests: BTreeMap<Token, Guest>,
-    /// Guests that have not sent a complete `ClientHello` or were refused, oldest first.
+    handshakes: BTreeMap<Token, Handshake>,
+    /// Connections that have not sent a complete `ClientHello` or were refused, oldest first.
     idle: BTreeSet<Token>,
-    next_guest: usize,
+    next_token: usize,
     under_way_max: usize,
-    /// The deadline of each guest, earliest first.
+    /// The deadline of each handshake, earliest first.
     deadlines: BTreeSet<(Instant, Token)>,
     /// Carries the results of source address checks from their threads.
     origins: (Sender<Verdict>, Receiver<Verdict>),
     waker: Arc<Waker>,
-    newcomers: SyncSender<Newcomer>,
+    new_connections: SyncSender<NewConnection>,
     reactor: Arc<Waker>,
     rejections: Rejections,
     buffer: Vec<u8>,
 }
 
-impl Porch {
+impl HandshakeThread {
     fn new(
         mut listeners: Vec<Listening>,
         under_way_max: usize,
-        newcomers: SyncSender<Newcomer>,
+        new_connections: SyncSender<NewConnection>,
         reactor: Arc<Waker>,
     ) -> io::Result<Self> {
         let poll = Poll::new()?;
@@ -144,14 +146,14 @@ impl Porch {
             poll,
             listeners,
             accept_after: Instant::now(),
-            guests: BTreeMap::new(),
+            handshakes: BTreeMap::new(),
             idle: BTreeSet::new(),
-            next_guest: 0,
+            next_token: 0,
             under_way_max,
             deadlines: BTreeSet::new(),
             origins: channel(),
             waker,
-            newcomers,
+            new_connections,
             reactor,
             rejections: Rejections::new(Instant::now()),
             buffer: vec![0; quorra_net::tls::RECEIVED_BYTES_MAX],
@@ -175,8 +177,8 @@ impl Porch {
                     Token(listener) if listener > FIRST_LISTENER - self.listeners.len() => {
                         self.listeners[FIRST_LISTENER - listener].on_event();
                     }
-                    guest => {
-                        if self.advance(guest).is_err() {
+                    token => {
+                        if self.advance(token).is_err() {
                             return;
                         }
                     }
@@ -204,7 +206,7 @@ impl Porch {
             .or(Some(Duration::ZERO))
     }
 
-    /// When the first guest may be evicted to free a slot; `None` while there is room.
+    /// When the first handshake may be evicted to free a slot; `None` while there is room.
     fn place_is_free_at(&self) -> Option<Instant> {
         if self.room() > 0 {
             return None;
@@ -212,11 +214,11 @@ impl Porch {
         self.deadlines.first().map(|(at, _)| *at - HANDSHAKE_TIME_MAX + PLACE_TIME_MIN)
     }
 
-    /// How many connections may be accepted now. Slots of idle guests count as free, except protected ones.
+    /// How many connections may be accepted now. Slots of idle handshakes count as free, except protected ones.
     fn room(&self) -> usize {
         let protected = self.under_way_max.div_ceil(PROTECTED_PART);
         self.under_way_max
-            .saturating_sub(self.guests.len() - self.idle.len().saturating_sub(protected))
+            .saturating_sub(self.handshakes.len() - self.idle.len().saturating_sub(protected))
     }
 
     fn accept(&mut self, now: Instant) {
@@ -235,7 +237,7 @@ impl Porch {
             for (socket, remote) in accepted {
                 self.welcome(now, position, socket, remote);
             }
-            while self.guests.len() > self.under_way_max
+            while self.handshakes.len() > self.under_way_max
                 && let Some(oldest) = self.idle.first().copied()
             {
                 self.dismiss(
@@ -253,7 +255,7 @@ impl Porch {
         }
     }
 
-    /// Evicts the guests that have held a slot for `PLACE_TIME_MIN`, and those that were refused.
+    /// Evicts the handshakes that have held a slot for `PLACE_TIME_MIN`, and those that were refused.
     fn make_room(&mut self, now: Instant) {
         let enough = now + HANDSHAKE_TIME_MAX - PLACE_TIME_MIN;
         while let Some((_, token)) = self.deadlines.first().filter(|(at, _)| *at <= enough) {
@@ -266,8 +268,8 @@ impl Porch {
     }
 
     fn welcome(&mut self, now: Instant, listener: usize, mut socket: Socket, remote: String) {
-        let token = Token(self.next_guest);
-        self.next_guest += 1;
+        let token = Token(self.next_token);
+        self.next_token += 1;
         let interests = Interest::READABLE | Interest::WRITABLE;
         if let Err(error) = self.poll.registry().register(socket.source(), token, interests) {
             return log::warn!(
@@ -277,15 +279,15 @@ impl Porch {
         }
         let until = now + HANDSHAKE_TIME_MAX;
         self.deadlines.insert((until, token));
-        // A new socket is writable, so `advance` runs soon and determines whether the guest is idle.
-        self.guests.insert(token, Guest::new(socket, listener, remote, until));
+        // A new socket is writable, so `advance` runs soon and determines whether the handshake is idle.
+        self.handshakes.insert(token, Handshake::new(socket, listener, remote, until));
     }
 
     fn advance(&mut self, token: Token) -> Result<(), Gone> {
-        let Some(guest) = self.guests.get_mut(&token) else { return Ok(()) };
-        let secure = secure(&self.listeners, guest.listener);
-        let progress = guest.advance(secure, &mut self.buffer);
-        match guest.is_idle() {
+        let Some(handshake) = self.handshakes.get_mut(&token) else { return Ok(()) };
+        let secure = secure(&self.listeners, handshake.listener);
+        let progress = handshake.advance(secure, &mut self.buffer);
+        match handshake.is_idle() {
             true => self.idle.insert(token),
             false => self.idle.remove(&token),
         };
@@ -309,9 +311,9 @@ impl Porch {
     /// Checks a peer's source address against the names in its certificate. DNS lookups can block, so they
     /// run on another thread.
     fn check_origin(&mut self, token: Token) -> Result<(), Gone> {
-        let Some(guest) = self.guests.get(&token) else { return Ok(()) };
-        let names = guest.names_of_origin(secure(&self.listeners, guest.listener));
-        let (Some(names), Some(address)) = (names, guest.address()) else {
+        let Some(handshake) = self.handshakes.get(&token) else { return Ok(()) };
+        let names = handshake.names_of_origin(secure(&self.listeners, handshake.listener));
+        let (Some(names), Some(address)) = (names, handshake.address()) else {
             return self.hand_over(token);
         };
         if names.addresses.iter().any(|named| named.to_canonical() == address) {
@@ -345,34 +347,34 @@ impl Porch {
 
     /// Passes a connection to the reactor. Blocks while the queue is full, which also pauses accepting.
     fn hand_over(&mut self, token: Token) -> Result<(), Gone> {
-        let Some(mut guest) = self.remove(token) else { return Ok(()) };
-        if let Err(error) = self.poll.registry().deregister(guest.socket.source()) {
+        let Some(mut handshake) = self.remove(token) else { return Ok(()) };
+        if let Err(error) = self.poll.registry().deregister(handshake.socket.source()) {
             log::warn!(
                 error:% = error;
                 "cannot pass a TLS connection to the event loop, so it was closed"
             );
             return Ok(());
         }
-        let kind = self.listeners[guest.listener].kind();
-        let secure = secure(&self.listeners, guest.listener);
-        let newcomer = guest.into_newcomer(kind, secure);
-        self.newcomers.send(newcomer).map_err(|_| Gone)?;
+        let kind = self.listeners[handshake.listener].kind();
+        let secure = secure(&self.listeners, handshake.listener);
+        let new_connection = handshake.into_new_connection(kind, secure);
+        self.new_connections.send(new_connection).map_err(|_| Gone)?;
         self.reactor.wake().map_err(|_| Gone)
     }
 
     fn refuse(&mut self, token: Token, reason: &str) {
-        if let Some(guest) = self.guests.get(&token) {
-            let kind = self.listeners[guest.listener].kind();
-            self.rejections.tell(Instant::now(), kind, &guest.remote, reason);
+        if let Some(handshake) = self.handshakes.get(&token) {
+            let kind = self.listeners[handshake.listener].kind();
+            self.rejections.tell(Instant::now(), kind, &handshake.remote, reason);
         }
     }
 
     /// Keeps a refused connection open for `LINGER`, so that the client can read the error.
     fn linger(&mut self, token: Token, now: Instant) {
-        let Some(guest) = self.guests.get_mut(&token) else { return };
-        self.deadlines.remove(&(guest.until, token));
-        guest.until = now + LINGER;
-        self.deadlines.insert((guest.until, token));
+        let Some(handshake) = self.handshakes.get_mut(&token) else { return };
+        self.deadlines.remove(&(handshake.until, token));
+        handshake.until = now + LINGER;
+        self.deadlines.insert((handshake.until, token));
     }
 
     fn expire(&mut self, now: Instant) {
@@ -382,9 +384,9 @@ impl Porch {
         }
     }
 
-    /// Closes a guest's connection, and logs the reason unless the guest was already refused.
+    /// Closes a connection, and logs the reason unless it was already refused.
     fn dismiss(&mut self, token: Token, reason: &str) {
-        if self.guests.get(&token).is_some_and(|guest| !guest.is_leaving()) {
+        if self.handshakes.get(&token).is_some_and(|handshake| !handshake.is_leaving()) {
             self.refuse(token, reason);
         }
         self.forget(token);
@@ -394,15 +396,15 @@ impl Porch {
         drop(self.remove(token));
     }
 
-    fn remove(&mut self, token: Token) -> Option<Guest> {
-        let guest = self.guests.remove(&token)?;
-        self.deadlines.remove(&(guest.until, token));
+    fn remove(&mut self, token: Token) -> Option<Handshake> {
+        let handshake = self.handshakes.remove(&token)?;
+        self.deadlines.remove(&(handshake.until, token));
         self.idle.remove(&token);
-        Some(guest)
+        Some(handshake)
     }
 }
 
 /// The TLS configuration of the listener at `position`.
 fn secure(listeners: &[Listening], position: usize) -> &Secure {
-    listeners[position].secure().expect("only listeners with TLS stand on the porch")
+    listeners[position].secure().expect("only listeners with TLS have a handshake thread")
 }

@@ -6,15 +6,15 @@
 //!
 //! Idle connections cost nothing, because a turn visits only connections that are ready.
 
-mod complaints;
+mod acceptor;
+mod closing;
 mod connection;
-mod departures;
 mod dialer;
-mod doors;
 mod early_probes;
-mod guest;
+mod handshake;
 mod handshakes;
 mod listeners;
+mod log_throttle;
 mod meter;
 pub mod network;
 mod operator;
@@ -49,14 +49,14 @@ use crate::system::clock::Clock;
 use crate::system::memory::Memory;
 use crate::system::process;
 use crate::telemetry::otlp::Exporter;
-use complaints::Complaints;
+use acceptor::Acceptor;
 use connection::{Buffers, Connection, Phase, Received, Sent};
 use dialer::{Attempt, Dialed, Dialer};
-use doors::Doors;
 pub(crate) use early_probes::EarlyProbes;
-use guest::Newcomer;
+use handshake::NewConnection;
 use listeners::ACCEPTED_MAX;
 pub use listeners::{Listening, Network, Secure};
+use log_throttle::LogThrottle;
 use meter::Meter;
 pub(crate) use remote::{Remote, Stage};
 use revocations::Revocations;
@@ -104,9 +104,9 @@ pub struct Reactor<M> {
     /// `None` for a proxy, which starts no jobs.
     workers: Option<Workers>,
     dialer: Dialer,
-    doors: Doors,
+    acceptor: Acceptor,
     revocations: Revocations,
-    complaints: Complaints,
+    log_throttle: LogThrottle,
     accepted: u64,
     connections: IdMap<ConnectionId, Connection>,
     connections_max: usize,
@@ -146,7 +146,7 @@ impl<M: Machine> Reactor<M> {
         network: Network,
     ) -> io::Result<Self> {
         let revocations = Revocations::watch(&network, &waiter)?;
-        let doors = Doors::open(network.listeners, network.handshakes_max, &waiter)?;
+        let acceptor = Acceptor::open(network.listeners, network.handshakes_max, &waiter)?;
         Ok(Self {
             dialer: Dialer::new(
                 waiter.waker.clone(),
@@ -154,13 +154,13 @@ impl<M: Machine> Reactor<M> {
                 network.dial_source,
                 network.dial_tls,
             ),
-            complaints: Complaints::default(),
+            log_throttle: LogThrottle::default(),
             waiter,
             clock,
             host,
             disk,
             workers,
-            doors,
+            acceptor,
             revocations,
             accepted: 0,
             connections: IdMap::default(),
@@ -230,7 +230,7 @@ impl<M: Machine> Reactor<M> {
         if !self.ready.is_empty() || !self.pending.is_empty() {
             return Instant(0);
         }
-        let accept = self.doors.resume_at();
+        let accept = self.acceptor.resume_at();
         let [closing, linger] =
             [&self.closing, &self.lingering].map(|queue| queue.front().map(|(until, _)| *until));
         self.host.deadline().or_earlier(&[accept, closing, linger, self.stop_before])
@@ -242,7 +242,7 @@ impl<M: Machine> Reactor<M> {
             WAKER => self.woken = true,
             SIGNALS => self.signalled = true,
             TIMER => {}
-            token if self.doors.on_event(token) => {}
+            token if self.acceptor.on_event(token) => {}
             Token(connection) => {
                 let id = ConnectionId(connection as u64);
                 match self.connections.get_mut(&id).map(|known| known.on_event(event)) {
@@ -342,7 +342,7 @@ impl<M: Machine> Reactor<M> {
                 }
                 Err(error) => {
                     let reason = error.to_string();
-                    let news = self.complaints.is_news(&url, &reason, now.monotonic);
+                    let news = self.log_throttle.is_news(&url, &reason, now.monotonic);
                     let level = if news { log::Level::Warn } else { log::Level::Debug };
                     log::log!(
                         level, "remote-peer" = url.as_str(), error = reason.as_str();
@@ -529,12 +529,13 @@ impl<M: Machine> Driver for Reactor<M> {
     }
 
     fn accept(&mut self, now: Now) {
-        if !self.woken && self.doors.resume_at().is_none() {
+        if !self.woken && self.acceptor.resume_at().is_none() {
             return;
         }
         let room = self.room();
-        for newcomer in self.doors.newcomers(now.monotonic, room) {
-            let Newcomer { socket, filter, listener, remote, security, early } = newcomer;
+        for new_connection in self.acceptor.new_connections(now.monotonic, room) {
+            let NewConnection { socket, filter, listener, remote, security, early } =
+                new_connection;
             let connection = ConnectionId(self.accepted * 2);
             self.accepted += 1;
             let peer = listener == Listener::Peer;

@@ -66,12 +66,12 @@ impl<'a> Operations<'a> {
 
     /// Starts the backup and import threads.
     pub(crate) fn start(self, workers: &mut Workers, paths: &Paths) -> Result<(), String> {
-        let courier = workers.courier();
+        let result_sender = workers.result_sender();
         let backup = self.config.backup.as_ref();
-        workers.backups = backup.map(|it| Worker::start(it, paths, &courier)).transpose()?;
-        let importer = self
-            .source
-            .map(|it| Importer::start(it, paths.member.join(DOWNLOAD), paths.clone(), courier));
+        workers.backups = backup.map(|it| Worker::start(it, paths, &result_sender)).transpose()?;
+        let importer = self.source.map(|it| {
+            Importer::start(it, paths.member.join(DOWNLOAD), paths.clone(), result_sender)
+        });
         workers.importer = importer.transpose().map_err(|error| error.to_string())?;
         Ok(())
     }

@@ -9,7 +9,7 @@ use quorra_core::replica::{JobId, JobResult};
 
 use super::target::read_part;
 use super::{Settings, Target};
-use crate::jobs::courier::Courier;
+use crate::jobs::result_sender::ResultSender;
 use crate::storage::disk::Paths;
 
 /// These threads yield the CPU to the event loop.
@@ -24,17 +24,17 @@ impl Worker {
     pub(crate) fn start(
         settings: &Settings,
         paths: &Paths,
-        courier: &Courier,
+        result_sender: &ResultSender,
     ) -> Result<Self, String> {
         let start = |queue: usize| {
             let Settings { location, key_file, access, .. } = settings;
             let target = Target::with_access(location, key_file.as_deref(), access)?;
             let thread =
                 Thread { target, paths: paths.clone(), logged: (Vec::new(), Instant::now()) };
-            let ((sender, tasks), courier) = (channel(), courier.clone());
+            let ((sender, tasks), result_sender) = (channel(), result_sender.clone());
             let name = format!("backup-{queue}");
             let spawned =
-                crate::system::threads::spawn(&name, move || thread.run(&tasks, &courier));
+                crate::system::threads::spawn(&name, move || thread.run(&tasks, &result_sender));
             spawned.map(|_| sender).map_err(|error| error.to_string())
         };
         (0..Task::QUEUES).map(start).collect::<Result<_, _>>().map(Self)
@@ -54,7 +54,7 @@ struct Thread {
 }
 
 impl Thread {
-    fn run(mut self, tasks: &Receiver<(JobId, Task)>, courier: &Courier) {
+    fn run(mut self, tasks: &Receiver<(JobId, Task)>, result_sender: &ResultSender) {
         crate::system::os::lower_thread_priority(NICENESS);
         while let Ok((id, task)) = tasks.recv() {
             let path = task.checkpoint().map(|file| self.paths.of(file));
@@ -66,7 +66,7 @@ impl Thread {
                     .map_err(|it| unreadable(&it))
             });
             self.log(&done);
-            courier.deliver(id, JobResult::Backup(done));
+            result_sender.deliver(id, JobResult::Backup(done));
         }
     }
 

@@ -14,7 +14,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 pub(crate) use self::preflight::{Room, preflight};
 pub(crate) use self::source::Client;
-use crate::jobs::courier::Courier;
+use crate::jobs::result_sender::ResultSender;
 use crate::storage::disk::Paths;
 use crate::system::threads;
 use crate::transport::grpc::{Endpoint, wait};
@@ -42,13 +42,13 @@ impl Importer {
         client: Client,
         download: PathBuf,
         paths: Paths,
-        courier: Courier,
+        result_sender: ResultSender,
     ) -> io::Result<Self> {
         let _absent = std::fs::remove_file(&download);
         let (sender, reports) = unbounded_channel();
         let work = move || {
             let client = client.with_files(download, paths);
-            wait(threads::unless_ended(import::run(&client, Member { reports, courier })));
+            wait(threads::unless_ended(import::run(&client, Member { reports, result_sender })));
         };
         threads::spawn("import", work).map(|_| Self(sender))
     }
@@ -61,7 +61,7 @@ impl Importer {
 /// The thread's connection to the event loop.
 struct Member {
     reports: UnboundedReceiver<(JobId, Box<ImportReport>)>,
-    courier: Courier,
+    result_sender: ResultSender,
 }
 
 impl import::Member for Member {
@@ -70,6 +70,6 @@ impl import::Member for Member {
     }
 
     fn answer(&mut self, job: JobId, next: ImportNext) {
-        self.courier.deliver(job, JobResult::Import(next));
+        self.result_sender.deliver(job, JobResult::Import(next));
     }
 }

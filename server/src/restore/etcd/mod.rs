@@ -5,10 +5,10 @@
 
 mod entry;
 mod export;
-mod founding;
 #[doc(hidden)]
 pub mod fuzzing;
 mod hash;
+mod installation;
 mod leftover;
 mod log;
 mod member;
@@ -24,9 +24,9 @@ mod v2;
 mod v2_snapshot;
 
 pub use export::{Exported, export};
-pub use founding::found;
-pub(crate) use founding::install_restored;
 pub use hash::hash_history;
+pub use installation::found;
+pub(crate) use installation::install_restored;
 pub(crate) use leftover::check_unchanged;
 pub(crate) use restore::load;
 pub use restore::{Restore, Restored, restore, restore_with_wal_dir};

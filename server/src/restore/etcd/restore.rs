@@ -9,7 +9,7 @@ use quorra_core::store::bolt::Bolt;
 use quorra_core::store::import::{current_revision, import, import_v2, was_backed_up};
 use quorra_core::store::membership::Membership;
 
-use super::founding::install_restored;
+use super::installation::install_restored;
 use crate::bootstrap;
 use crate::storage::bolt_file::{FileError, Snapshot};
 use crate::storage::data_dir::DataDir;
@@ -59,7 +59,7 @@ pub fn restore(asked: &Restore) -> Result<Restored, String> {
 /// See [`restore`].
 pub fn restore_with_wal_dir(asked: &Restore, wal_dir: Option<&Path>) -> Result<Restored, String> {
     let (members, token) = (&asked.initial_cluster, &asked.token);
-    let bootstrap = bootstrap::founder(&asked.name, members, token, &asked.peer_urls)?;
+    let bootstrap = bootstrap::initial_member(&asked.name, members, token, &asked.peer_urls)?;
     if !is_free(&asked.data_dir) {
         let path = asked.data_dir.display().to_string();
         return Err(format!("data-dir {path:?} not empty or could not be read"));

@@ -7,7 +7,7 @@ use quorra_core::replica::Bootstrap;
 use quorra_core::store::bolt::Bolt;
 use quorra_core::store::import::survey;
 
-use super::founding::install_state;
+use super::installation::install_state;
 use super::member::{self, Imported};
 use crate::storage::bolt_file::Snapshot;
 use crate::storage::data_dir::{Contents, DataDir, Paths, has_etcd_segments, install, shell_word};

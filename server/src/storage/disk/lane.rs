@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use quorra_core::disk::{DiskFailure, DiskOp, File, Lane, Ticket};
 
 use super::files::{Files, ZEROS, failure_of};
-use super::tray::Tray;
+use super::wal_queue::WalQueue;
 use super::{Completion, Completions, Paths, Tally, Work};
 
 /// Bytes that may be written before they are synced, in the bulk lane.
@@ -23,13 +23,18 @@ const JOINED_BYTES_MAX: usize = 256 << 10;
 const LARGE_SYNC_BYTES: u64 = 256 << 10;
 
 /// Performs the log's batches until there are no more or one fails.
-pub(super) fn run_log(mut files: Files, tray: &Tray, completions: &Completions, tally: &Tally) {
+pub(super) fn run_log(
+    mut files: Files,
+    queue: &WalQueue,
+    completions: &Completions,
+    tally: &Tally,
+) {
     let mut gathered = Vec::new();
-    while let Some(ticket) = tray.gather(&mut gathered) {
+    while let Some(ticket) = queue.gather(&mut gathered) {
         if let Err(failure) = make_durable(&mut files, &gathered, tally) {
             return completions.give(Completion::Failed(Lane::Log, ticket, failure));
         }
-        tray.give_back(&mut gathered);
+        queue.give_back(&mut gathered);
         (completions.wake)();
     }
 }

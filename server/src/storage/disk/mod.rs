@@ -15,7 +15,7 @@ mod lane;
 mod lock_check;
 mod paths;
 mod slow_sync;
-mod tray;
+mod wal_queue;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -37,7 +37,7 @@ pub(crate) use lane::write;
 pub(crate) use lock_check::LockCheck;
 pub(crate) use paths::ETCD_GUARD;
 pub use paths::Paths;
-use tray::Tray;
+use wal_queue::WalQueue;
 
 /// The largest buffer that is allocated in advance. A longer read grows it once the file's length is known.
 const READ_BUFFER_BYTES_MAX: u64 = 4 << 20;
@@ -88,7 +88,7 @@ impl Completions {
 
 /// The handle to the disk threads. Dropping it waits for the submitted work to finish.
 pub struct Disk {
-    log: Arc<Tray>,
+    log: Arc<WalQueue>,
     bulk: Option<Sender<Work>>,
     reads: Option<Sender<(ReadId, DiskRead, Vec<u8>)>>,
     completions: Receiver<Completion>,
@@ -169,7 +169,7 @@ impl Disk {
         let bulk_files = bulk_files.with_deleter(Deleter::start()?);
         let (log_completions, bulk_completions) = (give.clone(), give.clone());
         let read_paths = paths.clone();
-        let (log, tally) = (Arc::new(Tray::default()), Tally::new());
+        let (log, tally) = (Arc::new(WalQueue::default()), Tally::new());
         let (log_work, log_tally, bulk_tally) = (Arc::clone(&log), tally.clone(), tally.clone());
         let threads = vec![
             spawn_joinable("disk-log", move || {
@@ -219,7 +219,7 @@ impl Disk {
     /// The completions since the last call, in order within each lane. Never blocks.
     pub fn completions(&self) -> impl Iterator<Item = Completion> + use<> {
         // Drain the channel first. If it has a failure of the log lane, all earlier durable batches are then
-        // already in the tray, and are reported before the failure.
+        // already in the queue, and are reported before the failure.
         let others = Vec::from_iter(self.completions.try_iter());
         let durable = self.log.collect().map(|ticket| Completion::Durable(Lane::Log, ticket));
         durable.into_iter().chain(others)

@@ -63,7 +63,7 @@ impl<M: Machine> Reactor<M> {
     pub(super) fn drop_refused(&mut self, now: Now, id: ConnectionId, error: &rustls::Error) {
         if let Some(connection) = self.connections.get(&id) {
             let (remote, reason) = (connection.remote(), tls::reason(error));
-            if self.complaints.is_news(remote, &reason, now.monotonic) {
+            if self.log_throttle.is_news(remote, &reason, now.monotonic) {
                 log::warn!(
                     "remote-addr" = remote, error = reason.as_str();
                     "a TLS connection failed"

@@ -19,7 +19,7 @@ const GATHERED_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Default)]
 #[repr(align(128))]
-pub(super) struct Tray {
+pub(super) struct WalQueue {
     content: Mutex<Content>,
     changed: Condvar,
 }
@@ -35,7 +35,7 @@ struct Content {
 }
 
 /// The event loop's side.
-impl Tray {
+impl WalQueue {
     pub(super) fn submit(&self, work: Work) {
         let mut content = self.content();
         content.waiting.push_back(work);
@@ -67,9 +67,9 @@ impl Tray {
 }
 
 /// The WAL thread's side.
-impl Tray {
+impl WalQueue {
     /// Waits for work, and moves the batches that will share an fsync into `gathered`. Returns their last
-    /// ticket, or None once the tray is closed and empty.
+    /// ticket, or None once the queue is closed and empty.
     pub(super) fn gather(&self, gathered: &mut Vec<Work>) -> Option<Ticket> {
         assert!(gathered.is_empty(), "what was gathered before was given back");
         let woken = self.changed.wait_while(self.content(), |content| {
@@ -107,25 +107,25 @@ mod tests {
 
     #[test]
     fn what_came_during_a_sync_is_not_made_durable_by_it() {
-        let (tray, mut gathered) = (Tray::default(), Vec::new());
-        tray.submit(work(1, 1));
-        tray.submit(work(2, 1));
-        assert_eq!(tray.gather(&mut gathered), Some(Ticket(2)));
-        tray.submit(work(3, 1));
-        assert_eq!(tray.collect(), None);
-        tray.give_back(&mut gathered);
-        assert_eq!((tray.collect(), tray.collect()), (Some(Ticket(2)), None));
+        let (queue, mut gathered) = (WalQueue::default(), Vec::new());
+        queue.submit(work(1, 1));
+        queue.submit(work(2, 1));
+        assert_eq!(queue.gather(&mut gathered), Some(Ticket(2)));
+        queue.submit(work(3, 1));
+        assert_eq!(queue.collect(), None);
+        queue.give_back(&mut gathered);
+        assert_eq!((queue.collect(), queue.collect()), (Some(Ticket(2)), None));
     }
 
     #[test]
-    fn a_closed_tray_is_emptied_in_bounded_parts() {
-        let (tray, mut gathered) = (Tray::default(), Vec::new());
-        (1..=3).for_each(|ticket| tray.submit(work(ticket, GATHERED_BYTES_MAX / 2)));
-        tray.close();
+    fn a_closed_queue_is_emptied_in_bounded_parts() {
+        let (queue, mut gathered) = (WalQueue::default(), Vec::new());
+        (1..=3).for_each(|ticket| queue.submit(work(ticket, GATHERED_BYTES_MAX / 2)));
+        queue.close();
         for last in [Some(Ticket(2)), Some(Ticket(3)), None] {
-            assert_eq!(tray.gather(&mut gathered), last);
-            tray.give_back(&mut gathered);
+            assert_eq!(queue.gather(&mut gathered), last);
+            queue.give_back(&mut gathered);
         }
-        assert_eq!(tray.collect(), Some(Ticket(3)));
+        assert_eq!(queue.collect(), Some(Ticket(3)));
     }
 }

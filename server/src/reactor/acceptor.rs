@@ -6,7 +6,7 @@ use mio::Token;
 use quorra_core::time::{Duration, Instant};
 use quorra_net::host::Security;
 
-use super::guest::Newcomer;
+use super::handshake::NewConnection;
 use super::handshakes::Handshakes;
 use super::listeners::{ACCEPTED_MAX, Listening};
 use super::waiter::{TIMER, Waiter};
@@ -18,7 +18,7 @@ const FIRST_LISTENER: usize = TIMER.0 - 1;
 
 /// All listeners of a reactor.
 #[derive(Debug)]
-pub(super) struct Doors {
+pub(super) struct Acceptor {
     /// The listeners without TLS.
     listeners: Vec<Listening>,
     handshakes: Handshakes,
@@ -26,7 +26,7 @@ pub(super) struct Doors {
     accept_after: Instant,
 }
 
-impl Doors {
+impl Acceptor {
     /// Starts accepting. `handshakes_max` limits concurrent TLS handshakes, separately for peers and clients.
     pub(super) fn open(
         listeners: Vec<Listening>,
@@ -55,17 +55,17 @@ impl Doors {
     }
 
     /// Returns all connections from the handshake threads, and up to `most` from the plaintext listeners.
-    pub(super) fn newcomers(&mut self, now: Instant, most: usize) -> Vec<Newcomer> {
-        let mut newcomers: Vec<_> = std::iter::from_fn(|| self.handshakes.next()).collect();
+    pub(super) fn new_connections(&mut self, now: Instant, most: usize) -> Vec<NewConnection> {
+        let mut new_connections: Vec<_> = std::iter::from_fn(|| self.handshakes.next()).collect();
         if now < self.accept_after {
-            return newcomers;
+            return new_connections;
         }
         let mut left = most;
         for listening in &mut self.listeners {
             let listener = listening.kind();
             let (accepted, error) = listening.accept(left.min(ACCEPTED_MAX));
             left -= accepted.len();
-            newcomers.extend(accepted.into_iter().map(|(socket, remote)| Newcomer {
+            new_connections.extend(accepted.into_iter().map(|(socket, remote)| NewConnection {
                 socket,
                 filter: None,
                 listener,
@@ -81,6 +81,6 @@ impl Doors {
                 self.accept_after = now + ACCEPT_PAUSE;
             }
         }
-        newcomers
+        new_connections
     }
 }

@@ -11,9 +11,9 @@ const TARGETS_MAX: usize = 64;
 
 /// The last logged error for each target, and when it was logged.
 #[derive(Debug, Default)]
-pub(super) struct Complaints(BTreeMap<String, (String, Instant)>);
+pub(super) struct LogThrottle(BTreeMap<String, (String, Instant)>);
 
-impl Complaints {
+impl LogThrottle {
     /// Whether this error should be logged now. If so, records it as logged.
     pub(super) fn is_news(&mut self, target: &str, reason: &str, now: Instant) -> bool {
         let told = self.0.get(target);
@@ -34,12 +34,12 @@ mod tests {
 
     #[test]
     fn a_reason_is_told_once_until_it_changes_or_time_has_passed() {
-        let mut complaints = Complaints::default();
+        let mut log_throttle = LogThrottle::default();
         let at = |seconds| Instant::default() + Duration::from_secs(seconds);
-        assert!(complaints.is_news("a", "refused", at(0)));
-        assert!(!complaints.is_news("a", "refused", at(29)));
-        assert!(complaints.is_news("b", "refused", at(29)));
-        assert!(complaints.is_news("a", "refused", at(30)));
-        assert!(complaints.is_news("a", "expired", at(31)));
+        assert!(log_throttle.is_news("a", "refused", at(0)));
+        assert!(!log_throttle.is_news("a", "refused", at(29)));
+        assert!(log_throttle.is_news("b", "refused", at(29)));
+        assert!(log_throttle.is_news("a", "refused", at(30)));
+        assert!(log_throttle.is_news("a", "expired", at(31)));
     }
 }

@@ -1,4 +1,4 @@
-//! A guest: a connection on a TLS listener that has not been passed to the reactor yet.
+//! A connection on a TLS listener that has not been passed to the reactor yet.
 
 use std::io::{self, Read, Write};
 use std::net::IpAddr;
@@ -23,9 +23,9 @@ const HTTP_BEGINNINGS: [&[u8]; 5] = [b"GET /", b"HEAD ", b"POST ", b"PUT /", b"O
 
 /// A connection during its TLS handshake.
 #[derive(Debug)]
-pub(super) struct Guest {
+pub(super) struct Handshake {
     pub(super) socket: Socket,
-    /// The index in `Porch::listeners` of the listener that accepted the connection.
+    /// The index in `HandshakeThread::listeners` of the listener that accepted the connection.
     pub(super) listener: usize,
     pub(super) remote: String,
     /// The deadline at which the connection is dropped.
@@ -54,7 +54,7 @@ enum Stage {
 
 /// An accepted connection that is ready for the reactor.
 #[derive(Debug)]
-pub(super) struct Newcomer {
+pub(super) struct NewConnection {
     pub(super) socket: Socket,
     /// The TLS state; `None` for a plaintext connection.
     pub(super) filter: Option<Box<Filter>>,
@@ -82,7 +82,7 @@ pub(super) enum Progress {
     Gone(String),
 }
 
-impl Guest {
+impl Handshake {
     /// Wraps a connection that was just accepted.
     pub(super) fn new(socket: Socket, listener: usize, remote: String, until: Instant) -> Self {
         let (stage, answered, early) = (Stage::Silent, false, Vec::new());
@@ -213,7 +213,7 @@ impl Guest {
     }
 
     /// Converts the connection for the reactor to take over.
-    pub(super) fn into_newcomer(self, listener: Listener, secure: &Secure) -> Newcomer {
+    pub(super) fn into_new_connection(self, listener: Listener, secure: &Secure) -> NewConnection {
         let filter = match self.stage {
             Stage::Shaken(filter) => Some(filter),
             _ => None,
@@ -223,7 +223,7 @@ impl Guest {
             None => Security::Plain,
         };
         let (socket, remote, early) = (self.socket, self.remote, self.early);
-        Newcomer { socket, filter, listener, remote, security, early }
+        NewConnection { socket, filter, listener, remote, security, early }
     }
 }
 

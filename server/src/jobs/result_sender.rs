@@ -7,12 +7,12 @@ use quorra_core::replica::{JobId, JobResult};
 
 /// Brings the result of a job to the event loop.
 #[derive(Clone)]
-pub(crate) struct Courier {
+pub(crate) struct ResultSender {
     sender: Sender<(JobId, JobResult)>,
     wake: Arc<dyn Fn() + Send + Sync>,
 }
 
-impl Courier {
+impl ResultSender {
     pub(crate) fn new(
         sender: Sender<(JobId, JobResult)>,
         wake: impl Fn() + Send + Sync + 'static,

@@ -114,7 +114,7 @@ mod tests {
     /// The log said that etcd's files were not needed any more, and no start could read ours.
     #[test]
     fn a_state_that_does_not_read_back_is_noticed() {
-        let scratch = Scratch::new("founding");
+        let scratch = Scratch::new("installation");
         let directory = DataDir::open(&scratch.0).expect("it is free");
         let (file, mut state) = (File::Checkpoint(1), State::new(10));
         let mut checkpoint = state.begin_checkpoint(Bootstrap::FOUNDED_BEHIND).expect("it is new");
