@@ -25,6 +25,8 @@ pub(super) struct Follower {
     deadline: Instant,
     told: Index,
     owes_answer: bool,
+    /// The round of the last heartbeat. Rounds count from 1.
+    round: u64,
     receiving: Option<(SnapshotId, u64)>,
     forwarded: Forwarded,
     /// The leader has refused a read and sent nothing since. It may have resigned, so reads wait.
@@ -43,6 +45,7 @@ impl Follower {
             deadline,
             told: Index(0),
             owes_answer: false,
+            round: 0,
             receiving: None,
             forwarded: Forwarded::default(),
             is_refused: false,
@@ -143,7 +146,7 @@ impl Follower {
                 self.on_append(state, prev, commit_index, entries, out)?;
             }
             Message::Heartbeat { commit_index, round, .. } => {
-                Self::on_heartbeat(state, from, commit_index, round, out);
+                self.on_heartbeat(state, from, commit_index, round, out);
             }
             Message::Chunk { chunk, .. } => self.on_chunk(state, from, chunk, out),
             Message::TimeoutNow { .. } => return Ok(Self::on_timeout_now(state)),
@@ -189,6 +192,12 @@ impl Follower {
             self.reject(state, leader, prev, out);
             return Ok(());
         }
+        // The leader needs no response to a new commit index for entries that were acknowledged. If that
+        // acknowledgement was lost, the leader repeats the append, which then commits nothing.
+        let only_commits = entries.is_empty()
+            && self.told == state.verified
+            && last <= self.told
+            && leader_commit.min(last) > state.commit_index;
         // Committed entries already match the leader's, so only later ones are merged.
         entries.retain(|entry| entry.index > state.commit_index);
         if !entries.is_empty() && conflict.is_none() && state.is_full() {
@@ -204,7 +213,7 @@ impl Follower {
         }
         state.verified = state.verified.max(last.max(state.commit_index));
         state.commit(leader_commit.min(last));
-        self.owes_answer = true;
+        self.owes_answer |= !only_commits;
         self.answer(state, false, out);
         state.repaired();
         Ok(())
@@ -260,7 +269,9 @@ impl Follower {
         }
     }
 
+    /// Responds once in each round. The leader repeats a round only to send a new commit index.
     fn on_heartbeat(
+        &mut self,
         state: &mut Common,
         from: MemberId,
         commit_index: Index,
@@ -268,8 +279,10 @@ impl Follower {
         out: &mut Output,
     ) {
         state.commit(commit_index.min(state.verified));
-        let answer = Message::HeartbeatAnswer { term: state.term(), round };
-        state.claim_term(from, answer, out);
+        if mem::replace(&mut self.round, round) != round {
+            let answer = Message::HeartbeatAnswer { term: state.term(), round };
+            state.claim_term(from, answer, out);
+        }
     }
 
     /// Passes a snapshot chunk to the replica. An obsolete snapshot is rejected, and this member's

@@ -38,3 +38,17 @@ pub(crate) fn the_leader_stays_while_all_disks_are_slow() {
     s.wait(seconds(5));
     assert_eq!(s.replica(leader).map(|it| it.raft().term()), term);
 }
+
+#[test]
+fn followers_apply_a_write_without_waiting_for_a_heartbeat() {
+    let mut s = Scenario::start(3);
+    let leader = s.leader();
+    s.wait(seconds(5));
+    for _ in 0..20 {
+        let revision = s.put(leader, "key", "value");
+        s.wait(seconds(1) / 40);
+        for at in 0..3 {
+            assert_eq!(s.replica(at).map(|it| it.state().revision()), Some(revision));
+        }
+    }
+}
