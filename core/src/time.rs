@@ -20,6 +20,17 @@ impl Instant {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 
+    /// When a periodic timer that has fired now is due again: after `period`, or up to an eighth sooner.
+    ///
+    /// The timer thus moves to a multiple of its period and stays there, so that all periodic timers of a
+    /// member share their wake-ups and their writes to each peer.
+    #[must_use]
+    pub fn next_period(self, period: Duration) -> Self {
+        let Self(nanos) = Self(0) + period;
+        let lead = self.0.checked_rem(nanos).unwrap_or(0).min(nanos / 8);
+        Self(self.0.saturating_add(nanos - lead))
+    }
+
     /// The earliest of the given times. `None` and `Instant(u64::MAX)` both mean never, and are
     /// ignored.
     #[inline]
@@ -92,4 +103,17 @@ pub struct Now {
     pub monotonic: Instant,
     /// May jump, stop or run backwards, so the timestamps in log entries use it only as a guide.
     pub wall: WallTime,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_periodic_timer_moves_to_a_multiple_of_its_period() {
+        for (now, next) in [(25, 95), (95, 165), (165, 240), (240, 320), (321, 400), (399, 469)] {
+            assert_eq!(Instant(now).next_period(Duration::from_nanos(80)), Instant(next));
+        }
+        assert_eq!(Instant(7).next_period(Duration::ZERO), Instant(7));
+    }
 }

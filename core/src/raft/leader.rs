@@ -182,7 +182,7 @@ impl Leader {
             return Next::Resign("a WAL write has stalled for an election timeout");
         }
         if now >= self.heartbeat_at {
-            self.heartbeat_at = now + state.options.heartbeat_interval;
+            self.heartbeat_at = now.next_period(state.options.heartbeat_interval);
             self.beat(state, out);
         }
         Next::Stay

@@ -170,7 +170,7 @@ impl Arbiter {
             ours.evidence.successors.clone_from(&self.record.successors);
             links.set_announcement(now, &ours, self.record.has_yielded());
             if has_news || now >= self.next_announcement {
-                self.next_announcement = now + ANNOUNCE_INTERVAL;
+                self.next_announcement = now.next_period(ANNOUNCE_INTERVAL);
                 links.announce(now);
             }
         }

@@ -84,7 +84,7 @@ impl Host {
         if now.monotonic < self.observer.due {
             return;
         }
-        self.observer.due = now.monotonic + INTERVAL;
+        self.observer.due = now.monotonic.next_period(INTERVAL);
         self.sample(now.monotonic);
         self.end_period(now.monotonic);
         self.statistics.vitals = self.vitals(now);
@@ -241,13 +241,14 @@ impl Host {
     fn end_period(&mut self, now: Instant) {
         let Observer { period, period_syncs, sync_micros, .. } = &mut self.observer;
         let ((began, before), committed) = (*period, self.replica.header().commit_index.0);
-        if now.since(began) < PERIOD {
+        // Samples are not exactly one interval apart.
+        if now.since(began) + INTERVAL / 2 < PERIOD {
             return;
         }
         // The first period has no baseline, and would count all entries from before the start.
         if before > 0 {
             self.statistics.commit_rate =
-                committed.saturating_sub(before) / now.since(began).as_secs();
+                (committed.saturating_sub(before) as f64 / now.since(began).as_secs_f64()) as u64;
             *sync_micros = (period_syncs.quantile(0.99) * 1e6) as u64;
         }
         period_syncs.clear();

@@ -67,7 +67,7 @@ impl Failover {
     fn review(&mut self, Now { monotonic: now, wall }: Now, raft: &Raft, facts: &Facts) {
         let interval = facts.timeout / 2;
         let leads = raft.role() == RoleName::Leader;
-        self.review_at = now + interval;
+        self.review_at = now.next_period(interval);
         self.survey.expire(now, facts.timeout);
         if let Some(theirs) = raft.leader().and_then(|leader| self.survey.of(leader))
             && (theirs.term, theirs.leader) == (raft.term(), raft.leader())

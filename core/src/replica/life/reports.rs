@@ -187,7 +187,7 @@ impl Replica {
         if self.is_alone() || now < self.reports.due {
             return;
         }
-        self.reports.due = now + INTERVAL;
+        self.reports.due = now.next_period(INTERVAL);
         if Bug::DivergentApply.is_planted() {
             self.spoil_state();
         }

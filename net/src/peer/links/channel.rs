@@ -121,7 +121,7 @@ impl Connection {
         match self.role {
             Role::Outgoing(..) => (self.open && self.output.is_empty())
                 .then_some(Due::Ping)
-                .filter(|_| self.spoke + PING_INTERVAL <= now),
+                .filter(|_| self.spoke.next_period(PING_INTERVAL) <= now),
             _ => (self.heard + SILENCE_MAX <= now).then_some(Due::GiveUp("read timed out")),
         }
     }
@@ -131,7 +131,7 @@ impl Connection {
         let stall = (!self.output.is_empty()).then(|| self.taken + self.stall_max());
         let other = match self.role {
             Role::Outgoing(..) => {
-                (self.open && self.output.is_empty()).then(|| self.spoke + PING_INTERVAL)
+                (self.open && self.output.is_empty()).then(|| self.spoke.next_period(PING_INTERVAL))
             }
             _ => Some(self.heard + SILENCE_MAX),
         };
