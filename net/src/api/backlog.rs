@@ -10,6 +10,7 @@ use std::rc::Rc;
 use super::grants::Grants;
 use super::kept_revisions::KeptRevisions;
 use super::retries::Retries;
+use super::v3::watch::SharedEvents;
 use crate::machine::ConnectionId;
 
 /// The events that have not been sent to all their watchers yet.
@@ -18,6 +19,8 @@ pub struct Backlog {
     ledger: Rc<RefCell<Ledger>>,
     /// Those of v3, which have their own limit.
     pub(crate) revisions: RefCell<KeptRevisions>,
+    /// The v3 events that were encoded in this event-loop iteration.
+    pub(crate) encoded: RefCell<SharedEvents>,
     /// Refused calls that their clients are about to repeat.
     pub(crate) retries: RefCell<Retries>,
     /// `Lock` and `Campaign` calls that have succeeded here.

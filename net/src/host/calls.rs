@@ -411,6 +411,7 @@ impl Host {
             bytes += self.pull_answer(now, id);
             self.look_after(now, id);
         }
+        self.backlog.encoded.get_mut().clear();
     }
 
     /// Pulls one piece, and returns its cost in bytes.

@@ -37,7 +37,7 @@ mod stream;
 mod traced;
 mod unary;
 mod upgrade;
-mod watch;
+pub(super) mod watch;
 
 pub(super) use admin::unverified as unverified_fence;
 pub(crate) use errors::rejects_credentials;

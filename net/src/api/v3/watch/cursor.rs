@@ -124,6 +124,11 @@ impl Cursor {
         let Page { events, format, bytes, visits, .. } = page;
         // A watch that accepts fragments reads up to the maximum message size at once.
         let bytes = if self.options.fragment { bytes_max } else { *bytes };
+        if events.is_unused()
+            && let Some(shared) = view.backlog.encoded.borrow_mut().take(wanted, *format, bytes)
+        {
+            *events = shared;
+        }
         events.read(wanted, store, *format, bytes, visits);
         self.had_event |= !events.is_empty();
         view.statistics.requests.events.add(events.len() as u64);

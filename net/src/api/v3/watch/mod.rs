@@ -14,6 +14,7 @@ mod large;
 mod options;
 mod page;
 mod reading;
+mod shared;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
@@ -30,6 +31,7 @@ use self::cursor::Cursor;
 use self::large::LargeResponse;
 use self::options::Options;
 use self::page::Page;
+pub(crate) use self::shared::SharedEvents;
 use super::format::{Format, of_member};
 use super::stream::Stream;
 use super::{errors, rights};
@@ -243,6 +245,8 @@ impl Exchange for Watches {
         }
         self.large = page.large.take();
         self.preparation.measured_bytes = page.events.dropped_bytes.unwrap_or(0);
+        let events = std::mem::take(&mut page.events);
+        view.backlog.encoded.borrow_mut().offer(events, page.format, shown);
         let has_said_all = self.has_said_all();
         let may_tell = has_said_all || Bug::EarlyProgress.is_planted();
         if may_tell && std::mem::take(&mut self.is_asked) && self.are_live(shown) {

@@ -52,6 +52,23 @@ impl EncodedEvents {
         self.ends.is_empty()
     }
 
+    /// Whether nothing was read yet.
+    pub(super) fn is_unused(&self) -> bool {
+        self.of.is_none()
+    }
+
+    /// Whether these are the wanted events.
+    pub(super) fn are(&self, wanted: Wanted<'_>) -> bool {
+        self.of.as_ref().is_some_and(|(interval, options, from)| {
+            *from == wanted.from && *options == wanted.options && interval == wanted.interval
+        })
+    }
+
+    /// Whether a read of about `bytes` would take all of them.
+    pub(super) fn fit(&self, bytes: usize) -> bool {
+        self.revisions.iter().nth_back(1).is_none_or(|(_, events)| self.ends[events - 1] < bytes)
+    }
+
     /// About how large the responses are that [`Self::for_each_answer`] makes.
     pub(super) fn response_bytes(&self, is_behind: bool) -> usize {
         const ENVELOPE_BYTES: usize = 48;
@@ -68,10 +85,7 @@ impl EncodedEvents {
         visits: &mut usize,
     ) {
         let Wanted { interval, options, from } = wanted;
-        let is_same = |(of, with, start): &(Interval, Options, i64)| {
-            of == interval && *with == options && *start == from
-        };
-        if self.of.as_ref().is_some_and(is_same) {
+        if self.are(wanted) {
             return;
         }
         self.of = Some((interval.clone(), options, from));
