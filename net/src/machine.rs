@@ -48,6 +48,12 @@ pub trait Machine {
     /// When [`Input::Tick`] is wanted next; in the past while work is left.
     fn deadline(&self) -> Instant;
 
+    /// Whether the memory limit rejects writes. The driver must then report [`Input::Memory`] even while
+    /// nothing else happens.
+    fn is_short_of_memory(&self) -> bool {
+        false
+    }
+
     /// The bytes that wait to be written to a connection; empty if there are none.
     fn output(&mut self, connection: ConnectionId) -> &[u8];
 

@@ -357,6 +357,10 @@ impl Machine for Host {
         *self.deadline.get_or_init(|| self.earliest_deadline())
     }
 
+    fn is_short_of_memory(&self) -> bool {
+        self.clients.budget.is_short
+    }
+
     fn output(&mut self, connection: ConnectionId) -> &[u8] {
         self.deadline.take();
         match self.clients.connections.get_mut(&connection) {

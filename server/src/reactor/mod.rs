@@ -15,6 +15,7 @@ mod handshake;
 mod handshakes;
 mod listeners;
 mod log_throttle;
+mod memory_sampler;
 mod meter;
 pub mod network;
 mod operator;
@@ -34,17 +35,18 @@ use std::time::Duration;
 
 use mio::event::Event;
 use mio::{Events, Token};
+use quorra_core::disk::Lane;
 use quorra_core::limits::BACKUP_STOP_SECONDS;
 use quorra_core::replica::{JobId, JobResult, StopReason};
 use quorra_core::time::{Instant, Now};
 use quorra_net::host::{Action, ConnectionId, Input, Listener, Machine, Measured, Step};
 use quorra_net::id_map::IdMap;
-use quorra_net::statistics::SetAsideState;
 use quorra_net::tls::Expiry;
 use quorra_net::turn::{self, Driver, Ready};
 
 use crate::jobs::workers::Workers;
 use crate::storage::disk::{Completion, Disk, Done};
+use crate::storage::set_aside_watch::SetAsideListings;
 use crate::system::clock::Clock;
 use crate::system::memory::Memory;
 use crate::system::process;
@@ -57,6 +59,7 @@ use handshake::NewConnection;
 use listeners::ACCEPTED_MAX;
 pub use listeners::{Listening, Network, Secure};
 use log_throttle::LogThrottle;
+use memory_sampler::MemorySampler;
 use meter::Meter;
 pub(crate) use remote::{Remote, Stage};
 use revocations::Revocations;
@@ -73,6 +76,8 @@ const LINGER: Duration = Duration::from_millis(500);
 const CLOSING_STALL: Duration = Duration::from_secs(60);
 /// How long a member that was asked to stop may take, apart from the last upload of its backup.
 const STOP_TIME_MAX: Duration = Duration::from_secs(1);
+/// The periodic messages of an idle peer take less than this in one read.
+const IDLE_PEER_BYTES: usize = 4 << 10;
 
 /// How a reactor's run ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -125,13 +130,13 @@ pub struct Reactor<M> {
     buffers: Buffers,
     meter: Meter,
     /// None where memory has no limit.
-    memory: Option<Memory>,
+    memory: Option<MemorySampler>,
     /// None unless calls are traced.
     exporter: Option<Exporter>,
     /// None without certificates.
     expiry: Option<Receiver<Expiry>>,
     /// None without a data directory.
-    set_aside: Option<Receiver<Vec<SetAsideState>>>,
+    set_aside: Option<SetAsideListings>,
 }
 
 impl<M: Machine> Reactor<M> {
@@ -184,6 +189,7 @@ impl<M: Machine> Reactor<M> {
     /// Makes the reactor report the process's memory usage and limit to the host.
     #[must_use]
     pub fn within(self, memory: Option<Memory>) -> Self {
+        let memory = memory.map(|memory| MemorySampler::new(memory, self.clock.monotonic()));
         Self { memory, ..self }
     }
 
@@ -194,7 +200,7 @@ impl<M: Machine> Reactor<M> {
     }
 
     /// Makes the reactor report the states in `member/set-aside` to the host.
-    pub(crate) fn with_set_aside(self, states: Receiver<Vec<SetAsideState>>) -> Self {
+    pub(crate) fn with_set_aside(self, states: SetAsideListings) -> Self {
         Self { set_aside: Some(states), ..self }
     }
 
@@ -300,6 +306,12 @@ impl<M: Machine> Reactor<M> {
     /// Delivers results from the disk, worker and dialer threads to the host, and applies a changed CRL.
     fn hear_threads(&mut self, now: Now) {
         for answer in self.disk.iter().flat_map(Disk::completions) {
+            if let Some(listings) = &self.set_aside
+                && matches!(answer, Completion::Durable(Lane::Bulk, _) | Completion::Failed(..))
+            {
+                listings.refresh();
+            }
+            self.memory.iter_mut().for_each(|it| it.note_activity(now.monotonic));
             self.host.input(
                 now,
                 match answer {
@@ -439,7 +451,7 @@ impl<M: Machine> Reactor<M> {
     fn measure(&self) -> Measured {
         let measured = Measured {
             steps: self.meter.steps,
-            memory_bytes_max: self.memory.as_ref().map(Memory::bytes_max),
+            memory_bytes_max: self.memory.as_ref().map(|it| it.memory.bytes_max()),
             ..process::measure()
         };
         match self.disk.as_ref().map(Disk::done) {
@@ -486,7 +498,7 @@ impl<M: Machine> Driver for Reactor<M> {
         if !connection.wants_read() {
             return Ok(0);
         }
-        let open = connection.phase == Phase::Open;
+        let (open, is_peer) = (connection.phase == Phase::Open, connection.peer);
         let mut count = 0;
         match connection.receive(&mut self.buffers) {
             Received::Bytes(bytes) if open => {
@@ -497,6 +509,9 @@ impl<M: Machine> Driver for Reactor<M> {
             Received::Bytes(_) | Received::Nothing => {}
             Received::Refused(error) => self.drop_refused(now, id, &error),
             Received::End | Received::Broken => self.drop_broken(id),
+        }
+        if !is_peer || count >= IDLE_PEER_BYTES {
+            self.memory.iter_mut().for_each(|it| it.note_activity(now.monotonic));
         }
         self.enqueue(id);
         Ok(count)
@@ -519,10 +534,11 @@ impl<M: Machine> Driver for Reactor<M> {
         if let Some(expiry) = self.expiry.as_ref().and_then(|told| told.try_recv().ok()) {
             self.host.input(now, Input::Expiry(Box::new(expiry)));
         }
-        if let Some(states) = self.set_aside.as_ref().and_then(|sent| sent.try_iter().last()) {
+        if let Some(states) = self.set_aside.as_ref().and_then(SetAsideListings::newest) {
             self.host.input(now, Input::SetAside(states));
         }
-        let measured = self.memory.as_mut().and_then(|memory| memory.measure(now.monotonic));
+        let is_short = self.host.is_short_of_memory();
+        let measured = self.memory.as_mut().and_then(|it| it.sample(now.monotonic, is_short));
         if let Some((resident_bytes, bytes_max)) = measured {
             self.host.input(now, Input::Memory { resident_bytes, bytes_max });
         }
@@ -538,6 +554,7 @@ impl<M: Machine> Driver for Reactor<M> {
                 new_connection;
             let connection = ConnectionId(self.accepted * 2);
             self.accepted += 1;
+            self.memory.iter_mut().for_each(|it| it.note_activity(now.monotonic));
             let peer = listener == Listener::Peer;
             // The handshake may have begun under an older CRL.
             if self.revocations.revokes(peer, filter.as_deref()) {

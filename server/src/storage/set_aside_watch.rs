@@ -1,8 +1,9 @@
 //! Tells the member and its operator which states are set aside. An operator may delete them at any
-//! time. A thread of its own lists them, so that a hung disk does not block the event loop.
+//! time. A thread of its own lists them, so that a hung disk does not block the event loop. It polls
+//! only while there is a state to delete.
 
 use std::io;
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::{Receiver, SyncSender, channel, sync_channel};
 use std::time::Duration;
 
 use quorra_net::statistics::SetAsideState;
@@ -12,13 +13,32 @@ use crate::system::threads;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
+/// The event loop's side of the thread, which exits when this is dropped.
+pub(crate) struct SetAsideListings {
+    listings: Receiver<Vec<SetAsideState>>,
+    requests: SyncSender<()>,
+}
+
+impl SetAsideListings {
+    /// Requests a listing, because the member may have set a state aside.
+    pub(crate) fn refresh(&self) {
+        let _already_requested = self.requests.try_send(());
+    }
+
+    /// The newest listing since the last call.
+    pub(crate) fn newest(&self) -> Option<Vec<SetAsideState>> {
+        self.listings.try_iter().last()
+    }
+}
+
 /// Sends every listing, and calls `wake` if it has changed. An unchanged one is news to the member if a
 /// state was set aside and deleted between two listings.
 pub(crate) fn watch(
     paths: &Paths,
     wake: impl Fn() + Send + 'static,
-) -> io::Result<Receiver<Vec<SetAsideState>>> {
-    let (paths, (sender, receiver)) = (paths.clone(), channel());
+) -> io::Result<SetAsideListings> {
+    let (paths, (sender, listings)) = (paths.clone(), channel());
+    let (requests, requested) = sync_channel(1);
     let watch = move || {
         let mut known: Vec<SetAside> = Vec::new();
         loop {
@@ -32,13 +52,13 @@ pub(crate) fn watch(
                 wake();
                 known = states;
             }
-            if !threads::sleep(INTERVAL) {
+            if !threads::sleep(INTERVAL) || (known.is_empty() && requested.recv().is_err()) {
                 return;
             }
         }
     };
     threads::spawn("set-aside", watch)?;
-    Ok(receiver)
+    Ok(SetAsideListings { listings, requests })
 }
 
 pub(crate) fn log(state: &SetAside) {
@@ -76,11 +96,11 @@ mod tests {
     use crate::util::scratch::Scratch;
 
     #[test]
-    fn an_unchanged_listing_is_sent_again() {
+    fn an_empty_listing_is_repeated_only_on_request() {
         let scratch = Scratch::new("set-aside-watch");
-        let listings = watch(&Paths::new(&scratch.0, None), || {}).expect("the thread starts");
-        for _ in 0..2 {
-            assert_eq!(listings.recv_timeout(60 * INTERVAL).map(|it| it.len()), Ok(0));
-        }
+        let watched = watch(&Paths::new(&scratch.0, None), || {}).expect("the thread starts");
+        watched.refresh();
+        drop(watched.requests);
+        assert_eq!(Vec::from_iter(watched.listings.iter().take(3).map(|it| it.len())), [0, 0]);
     }
 }

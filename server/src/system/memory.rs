@@ -1,7 +1,8 @@
 //! Measures the memory usage of this process, and determines its limit.
 //!
 //! The limit is `--memory-limit`, or 80% of the memory of the machine or cgroup, which leaves headroom before
-//! an OOM kill. The default is recomputed every second, because a running container can be resized.
+//! an OOM kill. The default is recomputed every second while memory is measured, because a running container
+//! can be resized.
 
 use quorra_core::limits::{INFLIGHT_BYTES_MAX, LOG_TAIL_BYTES_MAX, SNAPSHOT_PART_BYTES};
 use quorra_core::time::{Duration, Instant};
