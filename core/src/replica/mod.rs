@@ -307,6 +307,11 @@ impl Replica {
         ])
     }
 
+    /// See [`v3::Store::note_freed`]. This may bring [`Self::deadline`] forward.
+    pub fn note_freed(&mut self, bytes: usize) {
+        self.machine.state_mut().v3_mut().note_freed(bytes);
+    }
+
     /// A frozen leader expires, compacts, imports and backs up nothing. This preserves the data of a member
     /// that serves no clients, since they cannot renew their leases.
     pub fn freeze(&mut self, is_frozen: bool) {

@@ -46,6 +46,13 @@ impl Passes {
         }
     }
 
+    /// Notes that a reader has freed records which a store of `size` no longer had. An earlier pass could not
+    /// empty their pages.
+    pub(super) fn released(&mut self, bytes: u64, size: u64) {
+        self.peak_bytes = self.peak_bytes.max(size) + bytes;
+        self.resized(size + bytes, size);
+    }
+
     pub(super) fn has_work(&self) -> bool {
         self.is_due || self.next.is_some()
     }

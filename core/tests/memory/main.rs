@@ -110,3 +110,19 @@ fn small_survivors_move_unless_a_reader_holds_them() {
     let stayed = before.iter().zip(addresses(&state)).map(|(before, after)| *before == after);
     assert!(stayed.eq((0..500).map(|number| number < held.len())));
 }
+
+#[test]
+fn survivors_move_again_after_a_watcher_has_freed_a_compacted_deletion() {
+    let data = Data { keys: 5_000, key_bytes: 14, value_bytes: 300, deletion: Deletion::Prefix };
+    for is_compacted in [false, true] {
+        let mut state = data.fill();
+        data.delete(&mut state);
+        let mut kept = state.v3().keep_revision(state.revision());
+        if is_compacted {
+            compact(&mut state);
+        }
+        assert!(kept.dismantle(&mut 10_000) && !state.v3().has_work());
+        state.v3_mut().note_freed(kept.freed_bytes());
+        assert_eq!(state.v3().has_work(), is_compacted);
+    }
+}

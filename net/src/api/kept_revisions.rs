@@ -16,9 +16,9 @@ use quorra_core::time::{Duration, Instant};
 const GRACE: Duration = Duration::from_secs(60);
 /// What all revisions may take after that time.
 const BYTES_MAX: usize = if cfg!(test) { 1_500_000 } else { 128 << 20 };
-/// Both limits while the memory limit rejects writes. A slow client must not undo the cleanup.
+/// How long a revision is kept while the memory limit rejects writes. No size is exempt, because a few
+/// scattered records can keep many pages resident.
 const SHORT_GRACE: Duration = Duration::from_secs(10);
-const SHORT_BYTES_MAX: usize = BYTES_MAX / 32;
 /// How many changes one turn measures, copies or frees, and how many changes a visit to a revision
 /// counts as.
 const CHANGES_PER_TURN: usize = if cfg!(test) { 200 } else { 16_384 };
@@ -40,6 +40,7 @@ pub(crate) struct KeptRevisions {
     copying: Option<Key>,
     /// Freed in slices.
     garbage: Vec<KeptRevision>,
+    freed_bytes: usize,
     deadline: Option<Instant>,
 }
 
@@ -71,8 +72,7 @@ impl KeptRevisions {
         store: &Store,
         is_short_of_memory: bool,
     ) -> Option<i64> {
-        let limits =
-            if is_short_of_memory { (SHORT_GRACE, SHORT_BYTES_MAX) } else { (GRACE, BYTES_MAX) };
+        let limits = if is_short_of_memory { (SHORT_GRACE, 0) } else { (GRACE, BYTES_MAX) };
         let dropped = self.visit_entries(now, store, limits);
         self.deadline = (self.copying.is_some() || !self.garbage.is_empty()).then_some(now);
         dropped
@@ -81,6 +81,11 @@ impl KeptRevisions {
     /// When [`Self::maintain`] has more to do, even if the member is otherwise idle.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.deadline
+    }
+
+    /// The sum of [`KeptRevision::freed_bytes`] since the last call.
+    pub(crate) fn take_freed_bytes(&mut self) -> usize {
+        std::mem::take(&mut self.freed_bytes)
     }
 
     fn visit_entries(
@@ -127,7 +132,9 @@ impl KeptRevisions {
     }
 
     fn free(&mut self, budget: &mut usize) {
-        while self.garbage.pop_if(|kept| kept.dismantle(budget)).is_some() {}
+        while let Some(kept) = self.garbage.pop_if(|kept| kept.dismantle(budget)) {
+            self.freed_bytes += kept.freed_bytes();
+        }
     }
 
     #[cfg(test)]

@@ -51,6 +51,8 @@ pub(crate) struct Budget {
     is_freed: bool,
     /// The process is short of memory, so all but the favourite get the minimum allowance.
     pub(crate) is_short: bool,
+    /// While the buffers may keep writes rejected: for how long a connection may make no progress.
+    pub(crate) shortage_patience: Option<Duration>,
     next_look: Option<Instant>,
 }
 
@@ -95,6 +97,7 @@ impl Budget {
             favourite: None,
             is_freed: false,
             is_short: false,
+            shortage_patience: None,
             next_look: None,
         }
     }
@@ -237,9 +240,9 @@ impl Budget {
     }
 
     /// The connections with large buffers that make no progress, longest stalled first. Empty
-    /// unless their memory `is_wanted`.
+    /// unless their memory `is_wanted`, or keeps writes rejected.
     pub(crate) fn unmoving(&mut self, now: Now, is_wanted: bool) -> Vec<ConnectionId> {
-        if !is_wanted {
+        if !is_wanted && self.shortage_patience.is_none() {
             self.next_look = None;
             return Vec::new();
         }
@@ -248,6 +251,7 @@ impl Budget {
         }
         self.next_look = Some(now.monotonic + LOOK_INTERVAL);
         let patience = if self.is_exceeded() { PATIENCE_BEYOND } else { PATIENCE };
+        let patience = self.shortage_patience.filter(|_| !is_wanted).unwrap_or(patience);
         // A connection that waits for room cannot make progress, so it is spared up to twice the budget.
         let spared = self.held_bytes <= 2 * self.bytes_max;
         let favourite = self.favourite.map(|favourite| favourite.id);

@@ -10,6 +10,7 @@
 use quorra_core::limits::{BACKLOG_BYTES_MAX, OPEN_CALLS_BYTES_MAX};
 use quorra_core::time::Now;
 
+use super::shortage::GRACE;
 use super::waiting::Waiting;
 use super::{ConnectionId, Host, Level};
 use crate::clients::Server;
@@ -19,6 +20,8 @@ use crate::http::StreamId;
 pub(super) const CALL_BYTES: usize = 1 << 10;
 /// How far below the limit closing connections brings the total.
 const FREED_BYTES: usize = OPEN_CALLS_BYTES_MAX / 16;
+/// What client buffers, and unsent v2 events, may each take during a lasting shortage of memory.
+const SHORT_BYTES_MAX: usize = if cfg!(test) { 256 << 10 } else { 4 << 20 };
 
 impl Waiting {
     /// The bytes that the call counts against the limit.
@@ -49,6 +52,14 @@ impl Host {
         call.weigh([&mut connection.calls_bytes, &mut self.calls_bytes]);
     }
 
+    /// Closes stalled connections if their buffers keep reads waiting or writes rejected.
+    pub(super) fn limit_buffers(&mut self, now: Now) {
+        let (held_bytes, _) = self.clients.budget.bytes();
+        let blocks_writes = self.shortage.is_lasting(now.monotonic) && held_bytes > SHORT_BYTES_MAX;
+        self.clients.budget.shortage_patience = blocks_writes.then_some(GRACE);
+        self.make_room(now, self.replica.state().v3().is_starved());
+    }
+
     /// Drops slow watchers if their unsent events take too much memory.
     pub(super) fn limit_backlog(&mut self, now: Now) {
         let store = self.replica.state().v3();
@@ -61,12 +72,19 @@ impl Host {
             );
             self.complain(now, "slow watchers", line);
         }
-        if self.backlog.bytes() <= BACKLOG_BYTES_MAX {
+        if let bytes @ 1.. = self.backlog.revisions.get_mut().take_freed_bytes() {
+            self.replica.note_freed(bytes);
+        }
+        let is_lasting = self
+            .shortage
+            .has_lasting_backlog(now.monotonic, self.backlog.bytes() > SHORT_BYTES_MAX);
+        let bytes_max = if is_lasting { SHORT_BYTES_MAX } else { BACKLOG_BYTES_MAX };
+        if self.backlog.bytes() <= bytes_max {
             return;
         }
         for id in self.backlog.laggards() {
             self.give_up_watcher(now, id);
-            if self.backlog.bytes() <= BACKLOG_BYTES_MAX {
+            if self.backlog.bytes() <= bytes_max {
                 return;
             }
         }

@@ -553,7 +553,7 @@ impl Host {
         self.release_requests(now);
         self.pull_answers(now);
         self.drain(now);
-        self.make_room(now, self.replica.state().v3().is_starved());
+        self.limit_buffers(now);
         self.limit_backlog(now);
         self.limit_calls(now);
         if !self.links.has_key() || !self.links.has_history() {

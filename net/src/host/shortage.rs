@@ -8,7 +8,7 @@
 //! Deleting and compacting take memory before they free any, so their cost counts as used in advance.
 
 use quorra_core::replica;
-use quorra_core::time::Now;
+use quorra_core::time::{Duration, Instant, Now};
 
 use super::{Host, Level};
 use crate::statistics::MemoryUse;
@@ -21,6 +21,8 @@ const EXCESS_PART: u64 = 32;
 /// buffers of a snapshot or a restart.
 const CLEANUP_PART: u64 = 8;
 const BUFFER_BYTES: u64 = 16 << 20;
+/// How long a shortage lasts before slow clients lose their buffers.
+pub(super) const GRACE: Duration = Duration::from_secs(10);
 
 /// The part of the limit that is kept free, because a cleanup of this size does not fit in the margin.
 #[must_use]
@@ -38,9 +40,24 @@ pub(super) struct Shortage {
     /// The largest `full_bytes` from which a deletion has recovered. The compaction's own memory can cause
     /// another shortage, which must end without another deletion.
     former_full_bytes: Option<u64>,
+    /// Since when writes are rejected.
+    since: Option<Instant>,
+    /// Since when many v2 events have been waiting, without a break.
+    backlog_since: Option<Instant>,
 }
 
 impl Shortage {
+    /// Whether writes have been rejected for so long that slow clients must give up their memory.
+    pub(super) fn is_lasting(&self, now: Instant) -> bool {
+        self.since.is_some_and(|since| since + GRACE <= now)
+    }
+
+    /// Whether a large backlog of v2 events has lasted as long. Watchers get that time to read a burst.
+    pub(super) fn has_lasting_backlog(&mut self, now: Instant, is_large: bool) -> bool {
+        self.backlog_since = is_large.then(|| self.backlog_since.unwrap_or(now));
+        self.is_lasting(now) && self.backlog_since.is_some_and(|since| since + GRACE <= now)
+    }
+
     /// Whether memory is short, by what is in use, the limit, and the size of the stores.
     pub(super) fn is_there(&mut self, resident: u64, bytes_max: u64, stored_bytes: u64) -> bool {
         let below = |bytes: u64| bytes - bytes / FREED_PART;
@@ -80,6 +97,7 @@ impl Host {
             return;
         }
         self.clients.budget.is_short = is_short;
+        self.shortage.since = is_short.then_some(now.monotonic);
         self.step(now, replica::Input::Memory { is_short });
         self.broadcast_vitals(now.monotonic);
         let (level, line) = match is_short {

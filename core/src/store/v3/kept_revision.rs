@@ -29,6 +29,7 @@ pub struct KeptRevision {
     measured: Cursor,
     bytes: usize,
     copied: Cursor,
+    freed_bytes: usize,
 }
 
 /// A position among the records of a revision. The previous versions count as a last slot.
@@ -75,7 +76,22 @@ impl Store {
         });
         let (store, moves) = (self.identity.clone(), self.content.arena.moves);
         let (measured, copied) = Default::default();
-        KeptRevision { revision, slots, previous, store, moves, measured, bytes: 0, copied }
+        KeptRevision {
+            revision,
+            slots,
+            previous,
+            store,
+            moves,
+            measured,
+            bytes: 0,
+            copied,
+            freed_bytes: 0,
+        }
+    }
+
+    /// Takes [`KeptRevision::freed_bytes`]. If that is much, the store returns the pages to the system.
+    pub fn note_freed(&mut self, bytes: usize) {
+        self.content.defragmentation.passes.released(bytes as u64, self.content.history.bytes());
     }
 }
 
@@ -153,6 +169,11 @@ impl KeptRevision {
             && let Some(slot) = self.slots.last_mut()
         {
             *budget -= 1;
+            let last = match slot {
+                Slot::Removal(removed) => removed.ended.last_mut(),
+                Slot::Put(record) => Some(record),
+            };
+            self.freed_bytes += last.map_or(0, |record| record.exclusive_bytes());
             let was_part = match slot {
                 Slot::Removal(removed) => removed.ended.pop(),
                 Slot::Put(_) => false,
@@ -162,5 +183,11 @@ impl KeptRevision {
             }
         }
         self.slots.is_empty()
+    }
+
+    /// The size of the small records whose last handle [`Self::dismantle`] has dropped.
+    #[must_use]
+    pub fn freed_bytes(&self) -> usize {
+        self.freed_bytes
     }
 }

@@ -118,6 +118,16 @@ impl Record {
         (inline.handles() <= handles).then(|| Self(Layout::Inline(inline.reallocated(cache))))
     }
 
+    /// About what dropping this handle frees in the pages that small records share.
+    pub(super) fn exclusive_bytes(&self) -> usize {
+        match &self.0 {
+            Layout::Inline(inline) if inline.handles() == 1 && !inline.is_empty() => {
+                self.encoded_bytes()
+            }
+            _ => 0,
+        }
+    }
+
     /// Tells its block, if it has one, that it has left the history.
     pub(super) fn release(&self) {
         if let Some(large) = self.large() {

@@ -251,3 +251,50 @@ fn only_the_largest_revision_is_dropped_at_the_memory_limit() {
         assert_eq!(revisions.map(|shared| shared.borrow().is_some()), is_kept);
     }
 }
+
+#[test]
+fn a_lasting_shortage_closes_watchers_that_read_nothing() {
+    let v3 = post("watch", r#"{"create_request":{"key":"YQ=="}}"#);
+    for watch in [v3, get("/v2/keys/a?wait=true&stream=true")] {
+        for (resident_bytes, seconds, is_closed) in
+            [(1, 12, false), (1_001, 9, false), (1_001, 12, true)]
+        {
+            let (mut driver, value) = (Driver::new(), "v".repeat(400_000));
+            driver.open(C);
+            driver.open(WRITER);
+            driver.send(C, watch.as_bytes());
+            driver.settle();
+            driver.takes = false;
+            driver.write("put", &json!({"key": "YQ==", "value": value}));
+            driver.send(WRITER, put("a", &value).as_bytes());
+            for _ in 0..20 {
+                driver.settle();
+                driver.take(WRITER, usize::MAX);
+            }
+            driver.input(Input::Memory {
+                resident_bytes: resident_bytes << 20,
+                bytes_max: 1_000 << 20,
+            });
+            (0..seconds).for_each(|_| driver.run(Duration::from_secs(1)));
+            assert_eq!(driver.closed.contains_key(&C), is_closed, "{watch} after {seconds} s");
+        }
+    }
+}
+
+#[test]
+fn a_watcher_gets_time_to_read_a_deletion_late_in_a_shortage() {
+    let mut driver = Driver::new();
+    driver.open(C);
+    driver.open(WRITER);
+    driver.send(WRITER, put("a?noValueOnSuccess=true", &"v".repeat(400_000)).as_bytes());
+    driver.settle();
+    driver.send(C, get("/v2/keys/a?wait=true&stream=true").as_bytes());
+    driver.input(Input::Memory { resident_bytes: 1_001 << 20, bytes_max: 1_000 << 20 });
+    (0..12).for_each(|_| driver.run(Duration::from_secs(1)));
+    driver.takes = false;
+    driver.send(WRITER, b"DELETE /v2/keys/a HTTP/1.1\r\nHost: h\r\n\r\n");
+    for (seconds, is_closed) in [(8, false), (5, true)] {
+        (0..seconds).for_each(|_| driver.run(Duration::from_secs(1)));
+        assert_eq!(driver.closed.contains_key(&C), is_closed);
+    }
+}

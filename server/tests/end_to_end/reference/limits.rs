@@ -343,10 +343,9 @@ fn watches() -> Vec<Row> {
         row(
             "Revisions that v3 watches still receive after a compaction or a snapshot installation",
             format!(
-                "{} after {}; at the memory limit, {} after {}. Keys outside the watched range count too",
+                "{} after {}; at the memory limit, none after {}. Keys outside the watched range count too",
                 size(integer("net/src/api/kept_revisions.rs", "BYTES_MAX")),
                 duration("net/src/api/kept_revisions.rs", "GRACE"),
-                size(integer("net/src/api/kept_revisions.rs", "SHORT_BYTES_MAX")),
                 duration("net/src/api/kept_revisions.rs", "SHORT_GRACE")
             ),
             "The streams that receive the largest one fail, with all their watches.",
@@ -366,6 +365,15 @@ fn watches() -> Vec<Row> {
                 size(BACKLOG_BYTES_MAX)
             ),
             "The connections that have the most left to read are closed.",
+        ),
+        row(
+            "Client buffers, and v2 events that wait, at the memory limit",
+            format!(
+                "{} each, after {}",
+                size(integer("net/src/host/crowd.rs", "SHORT_BYTES_MAX")),
+                duration("net/src/host/shortage.rs", "GRACE")
+            ),
+            "Stalled connections, and those with the most v2 events left to read, are closed.",
         ),
         row(
             "v2 events that wait for one slow client",
