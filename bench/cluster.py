@@ -128,6 +128,16 @@ class Cluster:
         ticks = (field for stat in self.proc_files("stat") for field in stat.rpartition(")")[2].split()[11:13])
         return sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
 
+    def scheduled(self) -> tuple[float, int]:
+        """The CPU seconds and the wake-ups of all living threads. It is precise enough for an idle cluster."""
+        nanoseconds = wake_ups = 0
+        for process in self.processes:
+            for path in Path(f"/proc/{process.pid}/task").glob("*/schedstat"):
+                with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                    ran, _, runs = map(int, path.read_text().split())
+                    nanoseconds, wake_ups = nanoseconds + ran, wake_ups + runs
+        return nanoseconds / 1e9, wake_ups
+
     def memory_megabytes(self) -> float:
         """The resident memory of all members."""
         return sum(map(int, re.findall(r"VmRSS:\s*(\d+)", "".join(self.proc_files("status"))))) * 1024 / MEGABYTE

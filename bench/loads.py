@@ -19,6 +19,8 @@ Rows = Iterator[tuple[str, Figures]]
 SECONDS = 2
 # Quorra writes a snapshot after 256 MB of WAL at the earliest. The headline loads last for several.
 LASTING_SECONDS = 40
+# After this time, the work of a start is over.
+SETTLING_SECONDS = 15
 DEFAULTS = {"connections": 16, "clients": 256, "keys": 10_000, "value_bytes": 256}
 
 
@@ -137,6 +139,32 @@ def kubernetes(bench: Bench) -> Rows:
             with running(bench.server, members=3, tls=True) as cluster:
                 yield label, bench.lasting(
                     cluster, operation, 20_000, connections=6, clients=192, value_bytes=2048, watchers={"all_keys": 3})
+
+
+def light_load(bench: Bench, load: Callable[[Cluster], float]) -> tuple[float, float]:
+    """The CPU seconds and the wake-ups of three members, divided by what `load` returns."""
+    with running(bench.server, members=3) as cluster:
+        time.sleep(SETTLING_SECONDS * bench.scale)
+        before, units, after = cluster.scheduled(), load(cluster), cluster.scheduled()
+    return (after[0] - before[0]) / units, (after[1] - before[1]) / units
+
+
+def idle(bench: Bench) -> Rows:
+    def sleep(_: Cluster) -> float:
+        time.sleep(seconds := 30 * bench.scale)
+        return seconds
+
+    cpu, wake_ups = light_load(bench, sleep)
+    yield "Idle", {"idle_cpu": cpu * 1e3, "idle_wake_ups": wake_ups}
+
+
+def quiet(bench: Bench) -> Rows:
+    def put(cluster: Cluster) -> float:
+        return bench.load(cluster, "put", connections=3, clients=3, keys=500, value_bytes=2048, rate=50,
+                          seconds=30 * bench.scale)["requests"]
+
+    cpu, wake_ups = light_load(bench, put)
+    yield "50 puts/s", {"cpu": cpu * 1e6, "wake_ups": wake_ups}
 
 
 def reach_end_of_cycle(bench: Bench, cluster: Cluster, count: int) -> None:
@@ -259,6 +287,6 @@ OWN_SECTIONS = {"machine": "no server", "limited": "Quorra", "audit": "Quorra"}
 SECTIONS: dict[str, Callable[[Bench], Rows]] = {
     section.__name__: section
     for section in (
-        machine, requests, kubernetes, large, keys, values, connections, watchers, members, failover, floods, limited,
-        audit)
+        machine, requests, kubernetes, idle, quiet, large, keys, values, connections, watchers, members, failover,
+        floods, limited, audit)
 }

@@ -20,6 +20,7 @@ HEADINGS = {
     "memory": "Memory, MB", "disk": "Disk, MB", "fill": "Loading, s", "restart": "Restart, s",
     "worst_restart": "Worst restart, s", "gap": "Longest gap between writes, ms", "failed": "Failed requests",
     "slowest": "Slowest write, ms",
+    "idle_cpu": "CPU per second, ms", "idle_wake_ups": "Wake-ups/s", "wake_ups": "Wake-ups per request",
     "relative_rate": "Requests/s, %", "relative_cpu": "CPU per request, %", "relative_p99": "p99 latency, %",
 }
 
@@ -35,6 +36,8 @@ LAYOUTS = {
     "machine": Layout("Loop", ("rate", "cpu")),
     "requests": Layout("Request"),
     "kubernetes": Layout("Request", ("rate", "cpu", "p99", "memory")),
+    "idle": Layout("Load", ("idle_cpu", "idle_wake_ups")),
+    "quiet": Layout("Load", ("cpu", "wake_ups")),
     "large": Layout("Data", ("fill", "memory", "disk", "p99", "worst", "restart", "worst_restart")),
     "keys": Layout("Keys", ("cpu", "p99", "memory", "disk", "restart"), has_plot=True),
     "values": Layout("Value size, bytes", has_plot=True),

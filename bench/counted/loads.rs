@@ -55,7 +55,11 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn batch(&mut self, load: Load) -> Vec<u8> {
-        for _ in 0..BATCH {
+        self.requests(load, BATCH)
+    }
+
+    pub(crate) fn requests(&mut self, load: Load, count: usize) -> Vec<u8> {
+        for _ in 0..count {
             self.request(load);
             self.requests += 1;
         }

@@ -2,7 +2,10 @@
 //!
 //! `bench/count` runs it under Valgrind. The requests are always built and the keys always written, so
 //! the difference to a run with no batches is the work of the host.
+//!
+//! `counted cluster` prints the messages, wake-ups and I/O of three members.
 
+mod cluster;
 mod loads;
 mod member;
 
@@ -16,10 +19,16 @@ const WATCHERS: u64 = 3;
 
 fn main() {
     let arguments = Vec::from_iter(std::env::args().skip(1));
+    if arguments == ["cluster"] {
+        return cluster::measure()
+            .iter()
+            .for_each(|(label, count)| println!("{label}: {count:.2}"));
+    }
     let load = arguments.first().and_then(|name| Load::named(name));
     let batches = arguments.get(1).and_then(|count| count.parse::<usize>().ok());
     let (Some(load), Some(batches @ 0..=BATCHES_MAX)) = (load, batches) else {
         eprintln!("usage: counted put|range|update|v2-set BATCHES (at most {BATCHES_MAX})");
+        eprintln!("       counted cluster");
         std::process::exit(2);
     };
     let (mut member, mut client, id) = (Member::started(), Client::default(), ConnectionId(0));

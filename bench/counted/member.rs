@@ -12,6 +12,12 @@ use quorra_net::host::{
     Action, ConnectionId, Host, Input, Listener, Machine, Options, Security, Ui, V3Options,
 };
 
+/// The member at `place` of a new cluster with these peer URLs.
+pub(crate) fn host(urls: &[String], place: usize) -> Host {
+    let options = Options { name: format!("m{place}"), connections_max: 100, ..setup::options() };
+    Host::new(options, setup::replica(urls, place, |_| {}), Now::default())
+}
+
 pub(crate) struct Member {
     host: Host,
     now: Now,
@@ -20,9 +26,8 @@ pub(crate) struct Member {
 
 impl Member {
     pub(crate) fn started() -> Self {
-        let replica = setup::replica(&["http://127.0.0.1:2380".to_owned()], 0, |_| {});
-        let (options, now) = (Options { connections_max: 100, ..setup::options() }, Now::default());
-        let mut member = Self { host: Host::new(options, replica, now), now, response_bytes: 0 };
+        let host = host(&["http://127.0.0.1:2380".to_owned()], 0);
+        let mut member = Self { host, now: Now::default(), response_bytes: 0 };
         (0..300).for_each(|_| member.run(10));
         member
     }
