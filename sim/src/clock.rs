@@ -71,6 +71,11 @@ impl Clock {
         Now { monotonic: Instant(local), wall: WallTime(EPOCH + passed + self.offset(local)) }
     }
 
+    /// Whether the wall clock differs from the true time.
+    pub(crate) fn is_wrong(&self, time: u64) -> bool {
+        self.read(time).wall != Self::new(1_000).read(time).wall
+    }
+
     /// From now on the wall clock goes like this.
     pub(crate) fn set_pace(&mut self, time: u64, pace: Pace) {
         let local = self.local(time);

@@ -3,6 +3,8 @@
 //! The tables of RPCs, fields and errors are the API's own, so a new one counts as a gap until a
 //! simulated client uses it. `tests/unreached.txt` lists the accepted gaps, each with its reason.
 
+mod rules;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::LazyLock;
@@ -286,7 +288,7 @@ impl Coverage {
         format!("reached: {}", tables.collect::<Vec<_>>().join(", "))
     }
 
-    /// A line for each item, and how many were not reached without an accepted reason.
+    /// A line for each item and rule, and how many were not reached without an accepted reason.
     #[must_use]
     pub fn details(&self, world: World) -> (Vec<String>, usize) {
         let (mut lines, mut gaps) = (Vec::new(), 0);
@@ -305,9 +307,8 @@ impl Coverage {
             gaps += self.list_pairs(&mut lines) + self.list_starts(&mut lines);
             lines.extend(exclusions::describe().map(|it| format!("{:<15} {it}", "excluded")));
         }
-        for (rule, [judged, excused]) in &self.rules {
-            lines.push(format!("{:<15} {rule}: {judged} judged, {excused} excused", "rules"));
-        }
+        let tally = |rule| self.rules.get(&format!("{rule:?}")).copied().unwrap_or_default();
+        gaps += rules::list(world, tally, &mut lines);
         (lines, gaps)
     }
 

@@ -13,8 +13,6 @@ pub(crate) const AIMED: [Fault; 3] = [Fault::FullDisk, Fault::FailedSync, Fault:
 enum Excluded {
     Faults(&'static [Fault]),
     FaultsOtherThan(Fault),
-    /// The warnings that contain one of these texts need no fault.
-    Warnings(&'static [&'static str]),
     /// The checks that keep a copy of the log.
     Histories,
     /// Continuous backup.
@@ -73,26 +71,6 @@ const EXCLUSIONS: &[(&[World], Excluded, &str)] = &[
     ),
     (&[Api], Excluded::Backups, "Its model must explain every log entry."),
     (
-        &[Import, Api],
-        Excluded::Warnings(&["alarm raised", "alarm disarmed", "the v2 API accepts writes"]),
-        "Its actors raise alarms, and enable v3 authentication alone.",
-    ),
-    (
-        &[Operator, Import, Api],
-        Excluded::Warnings(&["lost the connection to peer"]),
-        "Some members start late, or never.",
-    ),
-    (
-        &[Api, Memory],
-        Excluded::Warnings(&["--memory-limit is reached"]),
-        "It reaches that limit on purpose.",
-    ),
-    (
-        &[Api],
-        Excluded::Warnings(&["is exhausted", "slow watcher", "read too slowly"]),
-        "Some of its clients do not read their responses.",
-    ),
-    (
         &[Memory],
         Excluded::FaultsOtherThan(Fault::Kill),
         "The allocator counts for the whole thread, so there is only one member.",
@@ -124,11 +102,6 @@ pub(crate) fn ignores_histories(workload: World) -> bool {
 
 pub(crate) fn skips_invariants(workload: World) -> bool {
     of(workload).any(|it| matches!(it, Excluded::Invariants))
-}
-
-pub(crate) fn expected_warnings(workload: World) -> Vec<&'static str> {
-    let texts = |it: &Excluded| if let Excluded::Warnings(texts) = it { *texts } else { &[] };
-    of(workload).flat_map(texts).copied().collect()
 }
 
 /// Draws faults that strike seldom enough for a procedure of many seconds to make progress.

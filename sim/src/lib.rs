@@ -26,6 +26,7 @@ pub mod core_world;
 pub mod coverage;
 pub mod describe;
 pub mod disk;
+mod disturbances;
 mod exclusions;
 pub mod faults;
 mod fleet;

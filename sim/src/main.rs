@@ -81,7 +81,8 @@ fn simulate(mut options: Options) -> Result<bool, String> {
     }
     if gaps > 0 {
         println!(
-            "{gaps} NOT REACHED: extend the clients, or explain it in sim/tests/unreached.txt"
+            "{gaps} NOT REACHED: extend the clients, or explain it in sim/tests/unreached.txt. \
+             A rule needs more occasions or narrower excuses"
         );
     }
     println!("{passed} passed, {failed} failed");

@@ -119,6 +119,11 @@ impl Network {
         !self.cut.contains(&(from, to))
     }
 
+    /// Whether a link from or to this seat is cut or delayed.
+    pub(crate) fn hinders(&self, seat: usize) -> bool {
+        self.cut.iter().chain(self.slow.keys()).any(|(from, to)| *from == seat || *to == seat)
+    }
+
     /// Which of the first `members` seats cannot reach each other, in words; empty if all can.
     #[must_use]
     pub fn describe(&self, members: usize) -> String {

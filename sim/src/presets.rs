@@ -55,7 +55,6 @@ impl Preset {
         }
         let fleet = preset.fleet();
         fleet.plant = options.plant;
-        fleet.expected_warnings = exclusions::expected_warnings(main);
         if exclusions::ignores_histories(main) {
             fleet.ignore_histories();
         }

@@ -14,7 +14,7 @@ use crate::trace::Trace;
 use crate::world::{World, processes};
 
 /// How long a call or a message that began during the faults can outlast them.
-const AFTEREFFECTS: u64 = 10 * SECOND;
+const AFTEREFFECTS: u64 = 16 * SECOND;
 
 /// See the module.
 pub(crate) struct RequestsWorld {
@@ -43,7 +43,6 @@ impl RequestsWorld {
         let seats = 0..self.fleet.machines.len();
         seats.clone().try_for_each(|seat| self.fleet.start(seat))?;
         self.wait_until(5 * SECOND, |it| it.fleet.leader().is_some()).await?;
-        let has_disturbing_settings = self.fleet.is_disturbed;
         self.fleet.begin_faults();
         self.wait(nanos(self.fleet.swarm.trouble)).await?;
         self.fleet.end_faults();
@@ -53,16 +52,13 @@ impl RequestsWorld {
         }
         doctor::check_verdict(self, 0).await?;
         self.await_backup(0).await?;
-        if !has_disturbing_settings {
-            self.run_without_excuses().await?;
-        }
+        self.run_without_excuses().await?;
         processes::check_states(&mut self.fleet)
     }
 
     /// The faults are over, so they no longer explain a failed request or a warning.
     async fn run_without_excuses(&mut self) -> Verdict {
         self.wait(AFTEREFFECTS).await?;
-        self.fleet.is_disturbed = false;
         self.generated.send_until(self.fleet.now + SECOND);
         self.wait(SECOND).await?;
         self.wait_until(AFTEREFFECTS, |it| it.generated.is_idle()).await.map(drop)

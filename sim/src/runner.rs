@@ -110,8 +110,11 @@ pub fn run_seed(seed: u64, options: &Options) -> Report {
         run.join().unwrap_or_else(|panic| resume_unwind(panic))
     };
     let mut report = once();
-    if options.twice && report.verdict.is_ok() && once().hash != report.hash {
-        report.verdict = Err(Rule::Deterministic.broken("two runs of the seed differ"));
+    if options.twice && report.verdict.is_ok() {
+        let is_equal = once().hash == report.hash;
+        report.verdict =
+            Rule::Deterministic.require(is_equal, || "two runs of the seed differ".into());
+        report.coverage.count_rules();
     }
     report
 }
@@ -177,6 +180,7 @@ fn live_in(world: World, seed: u64, options: &Options) -> Report {
 /// Runs a world as madsim's main task. A panic in any task becomes its verdict.
 #[cfg(madsim)]
 fn in_madsim(seed: u64, world: impl Future<Output = Verdict>) -> Verdict {
+    Rule::NoPanic.judge();
     catch_unwind(AssertUnwindSafe(|| crate::tasks::run(seed, world))).unwrap_or_else(panicked)
 }
 

@@ -13,7 +13,9 @@ use super::tokens::Credential;
 use super::{SECOND, v3};
 use crate::chance::Chance;
 use crate::check::{Rule, Verdict, Violation};
+use crate::disturbances::Cause;
 use crate::faults::{Part, Swarm};
+use crate::world::World;
 
 /// What is administered in a run.
 pub(super) struct Setup {
@@ -258,6 +260,7 @@ impl Session<'_> {
     }
 
     pub(super) fn draw_alarm(&mut self) -> Request {
+        self.server.fleet.disturb(Cause::AlarmRequest, 0);
         let mut request: proto::AlarmRequest = self.draw();
         if request.alarm == AlarmType::CORRUPT && request.action == AlarmAction::ACTIVATE {
             request.alarm = self.world.setup.alarm.unwrap_or_default();

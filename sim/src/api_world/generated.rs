@@ -20,7 +20,9 @@ use super::v3::{self, Request};
 use super::validation::{Failure, TXN_OPS_MAX, ops, reject_if};
 use crate::chance::nanos;
 use crate::check::consensus::Consensus;
+use crate::check::refusals;
 use crate::check::{Rule, Verdict};
+use crate::disturbances;
 use crate::fleet::calls::{self, Reply};
 use crate::fleet::{Fleet, SECOND};
 use crate::story::Kind;
@@ -226,7 +228,6 @@ impl Generated {
 
     fn judge(&self, call: &Call, fleet: &mut Fleet) -> Verdict {
         let Call { number, seat, request, .. } = call;
-        let (machine, log) = (&fleet.machines[*seat], &fleet.histories[call.history]);
         let received =
             call.reply.clone().take().ok().map(|calls::Response { status, fields, body }| {
                 Response { status, fields, body, fails_at_once: false }
@@ -237,15 +238,15 @@ impl Generated {
                 || ["for learner", "too many requests"].iter().any(|it| text.ends_with(it))
         };
         let settled = received.filter(|_| !error.as_ref().is_some_and(is_unsettled));
-        Rule::Answered.require_unless(
-            fleet.is_disturbed || call.sent < log.led_from(),
-            settled.is_some(),
-            || format!("m{seat} does not serve request {number}: {error:?}"),
-        )?;
         let Some(mut response) = settled else {
             fleet.trace.count("generated requests without a result");
-            return Ok(());
+            let need = refusals::need_of(error.as_ref().map_or("", |(_, text)| text));
+            return disturbances::explain(fleet, (*seat, call.sent), &need, || {
+                format!("m{seat} does not serve request {number}: {error:?}")
+            });
         };
+        Rule::Answered.judge();
+        let (machine, log) = (&fleet.machines[*seat], &fleet.histories[call.history]);
         let states = &self.models[&call.history].states;
         let is_followed =
             states.len() > log.ledger().len() && machine.history == Some(call.history);

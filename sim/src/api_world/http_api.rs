@@ -17,7 +17,9 @@ use super::generated::TIMEOUT;
 use super::generator::Generator;
 use super::response::one_of;
 use super::store::{Store, contains};
+use crate::check::refusals;
 use crate::check::{Rule, Verdict, require};
+use crate::disturbances;
 use crate::fleet::Fleet;
 use crate::fleet::calls::{Reply, Response};
 use crate::http::talk::{self, field};
@@ -96,13 +98,17 @@ impl HttpClients {
         let newest = |history| &states_of(history)[states_of(history).len() - 1].0;
         for call in self.open.extract_if(.., |it| it.reply.is_ready() || now >= it.sent + TIMEOUT) {
             let Call { request, seat, history, .. } = call;
-            let (machine, log) = (&fleet.machines[seat], &fleet.histories[history]);
             let response = call.reply.take().unwrap_or_default();
             let is_settled = !matches!(response.status, 0 | 429 | 503 | 504 | 507);
-            let is_excused = fleet.is_disturbed || call.sent < log.led_from();
-            Rule::Answered.require_unless(is_excused, is_settled, || {
-                format!("m{seat} does not serve {request:?}: {response:?}")
-            })?;
+            if is_settled {
+                Rule::Answered.judge();
+            } else {
+                let need = refusals::need_of_status(response.status);
+                disturbances::explain(fleet, (seat, call.sent), &need, || {
+                    format!("m{seat} does not serve {request:?}: {response:?}")
+                })?;
+            }
+            let (machine, log) = (&fleet.machines[seat], &fleet.histories[history]);
             let is_followed = states_of(history).len() > log.ledger().len()
                 && (machine.history, machine.incarnation) == (Some(history), call.incarnation);
             if is_settled && is_followed {

@@ -11,6 +11,7 @@ use quorra_core::store::command::{Body, Command};
 
 use super::models::decode;
 use super::{Rule, Verdict, Violation};
+use crate::world::World;
 
 /// Raft's configuration is a copy of the membership.
 pub(crate) fn check_configuration(replica: &Replica) -> Verdict {
@@ -24,7 +25,7 @@ pub(crate) fn check_configuration(replica: &Replica) -> Verdict {
 /// has never been saved or loaded. Nothing is checked while the member is in the middle of an entry.
 pub(crate) fn check_state(replica: &Replica, ledger: &BTreeMap<Index, Entry>) -> Verdict {
     let Some((applied, _)) = replica.state_hash() else { return Ok(()) };
-    if ledger.range(..=applied).count() as u64 != applied.0 || Bug::DivergentApply.is_planted() {
+    if !is_replayable(ledger, applied) || Bug::DivergentApply.is_planted() {
         Rule::Checkpoint.excuse();
         return Ok(());
     }
@@ -37,6 +38,42 @@ pub(crate) fn check_state(replica: &Replica, ledger: &BTreeMap<Index, Entry>) ->
             replica.id()
         )))
     })
+}
+
+/// Whether every entry up to this one is known. After a restore or a forced start, the first ones are not.
+pub(crate) fn is_replayable(ledger: &BTreeMap<Index, Entry>, applied: Index) -> bool {
+    ledger.range(..=applied).count() as u64 == applied.0
+}
+
+/// Compares a member's state, field by field, with that of a peer that has applied the same entry of their
+/// common leader. Returns false if there is no such peer now.
+pub(crate) fn check_against_peer(world: &impl World, seat: usize) -> Result<bool, Violation> {
+    let place = |replica: &Replica| {
+        let (raft, state) = (replica.raft(), replica.state());
+        let entry = raft.entry(replica.status().applied_index)?;
+        let is_current = entry.term == raft.term() && !state.has_work() && !state.is_blocked();
+        is_current.then_some((
+            state.history()?.id,
+            raft.leader()?,
+            entry.index,
+            entry.term,
+            entry.checksum,
+        ))
+    };
+    let Some((_, Some(own))) = world.replicas().nth(seat) else { return Ok(false) };
+    let Some(at) = place(own).filter(|_| !Bug::DivergentApply.is_planted()) else {
+        return Ok(false);
+    };
+    let mut running = world.replicas().filter_map(|(_, replica)| replica);
+    let Some(peer) = running.find(|it| it.id() != own.id() && place(it) == Some(at)) else {
+        return Ok(false);
+    };
+    let part = own.state().difference(peer.state());
+    Rule::Checkpoint.require(part.is_none(), || {
+        let (index, part) = (at.2, part.unwrap_or_default());
+        format!("at entry {index}, the states of m{seat} and {} differ in their {part}", peer.id())
+    })?;
+    Ok(true)
 }
 
 /// The state after the committed log up to `applied`.

@@ -1,60 +1,109 @@
-//! An error needs a cause: a world without a quota has no reason to report a full store, and a fast
-//! world without faults has none to time out.
+//! An error needs a cause of its kind, at a member that the request depends on, while it was open or shortly before.
 
 use quorra_core::plant::Bug;
 use quorra_core::replica::{Failure, Read, Request};
-use quorra_core::store::alarm::Kind;
 
 use super::{Rule, Verdict};
-use crate::faults::{Fault, Swarm};
-use crate::history::{History, Outcome};
+use crate::disturbances::Scope::{Any, Listed, Own, Service};
+use crate::disturbances::{self, Cause, DELAYS, Need, Scope};
+use crate::history::{Operation, Outcome};
+use crate::world::World;
 
-/// What a run had beside its [`Swarm`].
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Causes {
-    /// Somebody raised alarms of this kind by hand.
-    pub(crate) raised: Option<Kind>,
-    /// From then on every member had a leader, if the world is calm.
-    pub(crate) led_from: u64,
+const fn refusal(causes: &'static [(Scope, &[Cause])]) -> Need<'static> {
+    Need { rule: Rule::Refusal, causes, delay: 0 }
 }
 
-/// Checks the calls so far. A fast world must not have begun its scenes yet.
-pub(crate) fn check(history: &History, swarm: &Swarm, causes: Causes) -> Verdict {
-    let may_be_full = swarm.knobs.quota_bytes.is_some() || swarm.draws(Fault::FullDisk);
-    for operation in history.operations() {
-        let Outcome::Refused(failure) = operation.outcome else { continue };
-        let is_slow = !swarm.is_fast() || operation.started < causes.led_from;
-        let (rule, has_cause) = match failure {
-            // A health check fails for many reasons, and does not say which.
-            _ if operation.request == Request::Read(Read::Barrier) => continue,
-            // Nor does v2's auth API.
-            _ if matches!(operation.request.asked(), Request::V2Auth { .. }) => continue,
-            Failure::NoSpace => {
-                let is_short = swarm.draws(Fault::MemoryLimit);
-                (Rule::Refusal, may_be_full || is_short || causes.raised == Some(Kind::NoSpace))
-            }
-            Failure::MemoryLimit(_) => (Rule::Refusal, swarm.draws(Fault::MemoryLimit)),
-            Failure::Corrupt => (
-                Rule::Refusal,
-                causes.raised == Some(Kind::Corrupt) || Bug::DivergentApply.is_planted(),
-            ),
-            Failure::Learner => (Rule::Refusal, swarm.draws(Fault::Membership)),
-            Failure::TooLarge => (Rule::Refusal, false),
-            Failure::TooManyRequests => {
-                (Rule::Refusal, is_slow || swarm.knobs.uncommitted_bytes_max < 1 << 20)
-            }
-            _ => (Rule::Answered, is_slow),
-        };
-        if has_cause {
-            rule.excuse();
-            continue;
-        }
-        rule.require_at(operation.ended, false, || {
-            format!(
-                "call {} fails with {failure:?}, and nothing in this run explains that",
-                operation.call
-            )
-        })?;
+/// A timeout, a lost leader, or a connection that ends without a response.
+pub(crate) const UNAVAILABLE: Need<'_> = Need {
+    rule: Rule::Answered,
+    causes: &[
+        (Service, DELAYS),
+        (Any, &[Cause::Membership]),
+        (Own, &[Cause::Learner, Cause::MemoryLimit]),
+    ],
+    delay: 0,
+};
+/// Peers at format level 1 are told of the memory limit with this error too.
+const NO_SPACE: Need<'_> = refusal(&[
+    (Listed, &[Cause::Quota, Cause::FullDisk, Cause::NoSpaceAlarm, Cause::AlarmRequest]),
+    (Any, &[Cause::MemoryLimit]),
+]);
+/// A member that is cut off does not hear that a peer has memory again.
+pub(crate) const MEMORY_LIMIT: Need<'_> =
+    Need { delay: 10 * crate::fleet::SECOND, ..refusal(&[(Any, &[Cause::MemoryLimit])]) };
+const CORRUPT: Need<'_> =
+    refusal(&[(Listed, &[Cause::CorruptAlarm, Cause::AlarmRequest]), (Own, &[Cause::Damage])]);
+const LEARNER: Need<'_> = refusal(&[(Own, &[Cause::Learner, Cause::CatchingUp, Cause::Outsider])]);
+const FORMAT_LEVEL: Need<'_> = refusal(&[(Listed, &[Cause::OldFormat, Cause::OldVersion])]);
+const TOO_MANY: Need<'_> = refusal(&[
+    (Service, DELAYS),
+    (Service, &[Cause::Backlog, Cause::Overload, Cause::MemoryLimit]),
+    (Any, &[Cause::Membership]),
+]);
+
+/// What explains the error that an API has returned with this text.
+pub(crate) fn need_of(text: &str) -> Need<'static> {
+    let needs = [
+        ("memory limit", MEMORY_LIMIT),
+        ("space exceeded", NO_SPACE),
+        ("corrupt cluster", CORRUPT),
+        ("for learner", LEARNER),
+        ("format level", FORMAT_LEVEL),
+        ("too many requests", TOO_MANY),
+    ];
+    needs.into_iter().find(|(part, _)| text.contains(part)).map_or(UNAVAILABLE, |(_, need)| need)
+}
+
+/// The same for a status of the HTTP API.
+pub(crate) fn need_of_status(status: u16) -> Need<'static> {
+    match status {
+        429 => TOO_MANY,
+        507 => NO_SPACE,
+        _ => UNAVAILABLE,
     }
-    Ok(())
+}
+
+/// A call that has just failed.
+pub(crate) struct Failed {
+    call: usize,
+    seat: usize,
+    started: u64,
+    failure: Failure,
+    /// A health check and v2's auth API fail for many reasons, and do not say which.
+    is_vague: bool,
+}
+
+impl Failed {
+    pub(crate) fn of(operation: &Operation) -> Option<Self> {
+        let Operation { call, seat, started, outcome: Outcome::Refused(failure), .. } = *operation
+        else {
+            return None;
+        };
+        let is_vague = operation.request == Request::Read(Read::Barrier)
+            || matches!(operation.request.asked(), Request::V2Auth { .. });
+        Some(Self { call, seat, started, failure, is_vague })
+    }
+
+    pub(crate) fn check(self, world: &mut impl World) -> Verdict {
+        let Self { call, seat, started, failure, is_vague } = self;
+        let need = match failure {
+            // The rule `MembershipChange` judges these.
+            Failure::Membership(_) => return Ok(()),
+            Failure::NoSpace => NO_SPACE,
+            Failure::MemoryLimit(_) => MEMORY_LIMIT,
+            Failure::Corrupt => CORRUPT,
+            Failure::Learner => LEARNER,
+            Failure::FormatLevel { .. } => FORMAT_LEVEL,
+            Failure::TooLarge => refusal(&[]),
+            Failure::TooManyRequests => TOO_MANY,
+            _ => UNAVAILABLE,
+        };
+        if is_vague && failure == Failure::Timeout || Bug::DivergentApply.is_planted() {
+            need.rule.excuse();
+            return Ok(());
+        }
+        disturbances::explain(world, (seat, started), &need, || {
+            format!("call {call} fails at m{seat} with {failure:?}")
+        })
+    }
 }

@@ -9,10 +9,23 @@ use std::cell::RefCell;
 use super::{Verdict, Violation};
 use crate::describe::Time;
 
-/// See the module.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "`sentence` explains each")]
-pub enum Rule {
+/// Lists each rule once, for the type and for `Rule::ALL`.
+macro_rules! rules {
+    ($($rule:ident,)*) => {
+        /// See the module.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[allow(missing_docs, reason = "`sentence` explains each")]
+        pub enum Rule {
+            $($rule,)*
+        }
+
+        impl Rule {
+            pub(crate) const ALL: &[Self] = &[$(Self::$rule),*];
+        }
+    };
+}
+
+rules! {
     OneVote,
     OneLeader,
     Forward,
@@ -254,7 +267,7 @@ impl Rule {
         if condition { Ok(()) } else { Err(self.broken(&observed())) }
     }
 
-    /// The same, unless something in the run explains that it does not.
+    /// The same, unless the rule is waived on this occasion.
     pub(crate) fn require_unless(
         self,
         is_excused: bool,

@@ -5,6 +5,9 @@ use quorra_core::replica::{Input, Reply, Request, RequestId};
 use super::event::Event;
 use super::{CoreWorld, Waiting};
 use crate::chance::nanos;
+use crate::check::Verdict;
+use crate::check::refusals::Failed;
+use crate::disturbances::Cause;
 use crate::history::Outcome;
 use crate::world::{Step, World};
 
@@ -62,6 +65,9 @@ impl CoreWorld {
 
     /// Asks a member for something.
     pub(super) fn ask(&mut self, seat: usize, request: Request, waiting: Waiting) {
+        if matches!(request, Request::TransferLeadership(_)) {
+            self.disturb(Cause::Transfer, seat);
+        }
         self.next_request += 1;
         let id = RequestId(self.next_request);
         let incarnation = self.members[seat].incarnation;
@@ -70,7 +76,7 @@ impl CoreWorld {
         self.tell(seat, incarnation, |inbox| &mut inbox.clients, input);
     }
 
-    pub(super) fn end_operation(&mut self, operation: usize, reply: Reply) {
+    pub(super) fn end_operation(&mut self, operation: usize, reply: Reply) -> Verdict {
         let outcome = match reply.outcome {
             Ok(response) => Outcome::Answered(reply.header, Box::new(response)),
             Err(failure) => Outcome::Refused(failure),
@@ -78,6 +84,7 @@ impl CoreWorld {
         let call = self.history.operations()[operation].call;
         self.trace.record(self.now, &Step::Told { call, outcome: &outcome });
         self.history.end(operation, self.now, outcome);
+        Failed::of(&self.history.operations()[operation]).map_or(Ok(()), |it| it.check(self))
     }
 
     /// The member ended: nobody will reply to what it was asked.

@@ -20,7 +20,7 @@ const SECOND: u64 = 1_000_000_000;
 /// The member that is outvoted, and the entry after which the hashes differ.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Divergence {
-    seat: usize,
+    pub(super) seat: usize,
     index: Index,
 }
 

@@ -116,16 +116,16 @@ impl CoreWorld {
             matches!(reply.outcome, Ok(Response::V2(_) | Response::V3(_))).then_some(reply.header);
         match waiting {
             Waiting::Nemesis => {}
-            Waiting::Witness { operation } => self.end_operation(operation, reply),
+            Waiting::Witness { operation } => self.end_operation(operation, reply)?,
             Waiting::Client { client, operation } => {
-                self.end_operation(operation, reply);
+                self.end_operation(operation, reply)?;
                 self.rest(client);
             }
             Waiting::Probe { operation } => {
                 if reply.outcome.is_err() {
                     self.queue.push(self.now + PROBE_INTERVAL, Event::Probe(seat));
                 }
-                self.end_operation(operation, reply);
+                self.end_operation(operation, reply)?;
             }
         }
         let Some(header) = shown else { return Ok(()) };

@@ -9,6 +9,7 @@ use super::CoreWorld;
 use crate::chance::nanos;
 use crate::check::{Rule, Verdict, leadership};
 use crate::disk::Crash;
+use crate::disturbances::Cause;
 use crate::history::Outcome;
 use crate::world::World;
 
@@ -69,7 +70,9 @@ impl CoreWorld {
         };
         let (voters, timeout) = (self.settled_seats(), self.swarm.knobs.election_timeout);
         for &seat in &voters {
-            let policy = PlacementPolicy::new(true, self.chance.pick(&[0, 0, 0, 1, 2]));
+            let priority = self.chance.pick(&[0, 0, 0, 1, 2]);
+            self.set_disturbed(Cause::Priority, seat, priority > 0);
+            let policy = PlacementPolicy::new(true, priority);
             self.members[seat].process.iter_mut().for_each(|it| it.replica.set_placement(policy));
             let delay = self.chance.pick(&[Duration::ZERO, timeout / 20]);
             voters.iter().for_each(|other| self.network.slow_down(seat, *other, delay));

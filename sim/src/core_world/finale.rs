@@ -15,7 +15,6 @@ use crate::chance::nanos;
 use crate::check::compaction::{kept_blocks, kept_value};
 use crate::check::lifetimes::overdue;
 use crate::check::memory::{self, Healed};
-use crate::check::refusals::{self, Causes};
 use crate::check::size::{check_chunks, overgrown};
 use crate::check::{Rule, Under, Verdict, Violation, leases, replay, require};
 use crate::disk::Crash;
@@ -44,8 +43,6 @@ impl CoreWorld {
         {
             leases::check_timely(self.now, leader, &self.history, &self.consensus.whole_ledger()?)?;
         }
-        let causes = Causes { raised: None, led_from: self.consensus.led_from() };
-        refusals::check(&self.history, &self.swarm, causes)?;
         (self.troubled, self.figure_8) = (false, None);
         nemesis::end(self);
         self.hold_minority_down();

@@ -50,6 +50,7 @@ use crate::check::memory::Healed;
 use crate::check::{Verdict, Violation};
 pub(crate) use crate::clock;
 use crate::disk::{Condition, Disk};
+use crate::disturbances::{self, Disturbances};
 use crate::faults::{Fault, Part, Swarm};
 use crate::history::History;
 pub(crate) use crate::member::identity;
@@ -114,6 +115,7 @@ pub struct CoreWorld {
     /// Puts that arrived while their member was at its quota or memory limit.
     doomed: BTreeSet<RequestId>,
     shared: Shared,
+    disturbances: Disturbances,
     /// The processes of the healed cluster, to be weighed once nothing else shares their memory.
     pub healed: Vec<Healed>,
     /// The record of the run.
@@ -172,6 +174,7 @@ impl CoreWorld {
             remedy: None,
             doomed: BTreeSet::new(),
             shared: Shared::default(),
+            disturbances: Disturbances::default(),
             healed: Vec::new(),
             trace,
             swarm,
@@ -207,6 +210,7 @@ impl CoreWorld {
                 return Err(Violation("nothing is left to happen".into()));
             };
             self.now = time;
+            disturbances::survey_if_due(self);
             self.happen(event)?;
             self.trace.note_network(time, &self.network, self.members.len());
         }

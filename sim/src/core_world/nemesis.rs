@@ -4,13 +4,17 @@ use quorra_core::replica::{Input, Replica, Request};
 
 use super::event::Event;
 use super::member::Standing;
+use super::process::TURN;
 use super::{CoreWorld, Waiting};
 use crate::check::Verdict;
 use crate::disk::Crash;
+use crate::disturbances::{Cause, Causes};
 use crate::faults::Fault;
 use crate::world::{Planned, Seat, Signal, Stage, World, borrow_parts};
 
 impl World for CoreWorld {
+    const RECONNECTION: u64 = 0;
+
     fn at(&mut self, seat: usize) -> (Stage<'_>, Seat<'_>) {
         borrow_parts!(self, seat, self.network, |process| &*process.replica)
     }
@@ -51,6 +55,7 @@ impl World for CoreWorld {
             Signal::Disk(lane, ticket, None) => Input::Durable(lane, ticket),
             Signal::Disk(lane, ticket, Some(failure)) => Input::Failed(lane, ticket, failure),
             Signal::Memory { is_short } => {
+                self.set_disturbed(Cause::MemoryLimit, seat, is_short);
                 let peer = self.members[seat].id();
                 for other in self.running().into_iter().filter(|other| *other != seat) {
                     let input = Input::PeerMemory { peer, is_short };
@@ -90,6 +95,12 @@ impl World for CoreWorld {
         self.queue.cancel(|it| matches!(it, Event::Deliver { sender, .. } if sender.0 == seat));
     }
 
+    fn add_causes(&self, seat: usize, causes: &mut Causes) {
+        let process = self.members[seat].process.as_ref();
+        causes.add_if(Cause::Pause, process.is_some_and(|it| it.busy_turn > TURN));
+        causes.add_if(Cause::Damage, self.divergence.is_some_and(|it| it.seat == seat));
+    }
+
     fn is_staging(&self) -> bool {
         self.figure_8.is_some()
     }
@@ -112,6 +123,7 @@ impl CoreWorld {
 
     fn reset(&mut self, victim: usize) -> bool {
         self.note_fault(victim, || format!("the connections of m{victim} are reset"));
+        self.disturb(Cause::Link, victim);
         let mut any = false;
         for other in 0..self.members.len() {
             if other != victim && self.network.is_connected(victim, other) {

@@ -13,6 +13,7 @@ use crate::backup_target::{Change, Pending, Target};
 use crate::chance::Chance;
 use crate::check::{Rule, Verdict, Violation};
 use crate::coverage::{Hazard, Rare};
+use crate::disturbances::Cause;
 
 /// How long a healed cluster may take to complete its backup. A failed checkpoint is retried after 30 s.
 pub(crate) const BACKUP_PATIENCE: u64 = 90 * SECOND;
@@ -76,8 +77,6 @@ impl Fleet {
         let retention = &mut safeguards.retention;
         (retention.window, retention.days, retention.weeks) =
             (ms(chance.pick(&[0, 5_000, 3_600_000])), 0, 0);
-        // A spool that overflows is worth a warning.
-        self.is_disturbed |= policy.spool_bytes < 1 << 20 || self.swarm.large_values > 0;
         self.backups = Some(Backups {
             policy,
             safeguards,
@@ -110,7 +109,10 @@ impl Fleet {
 
     pub(super) fn begin_backup(&mut self, seat: usize, id: JobId, task: Task) {
         let (Some(backups), machine) = (&mut self.backups, &self.machines[seat]) else { return };
-        let may_fail = self.troubled && self.is_disturbed;
+        let may_fail = self.troubled;
+        if may_fail || backups.policy.spool_bytes < 1 << 20 || self.swarm.large_values > 0 {
+            self.disturbances.note(self.now, Cause::Backup, seat);
+        }
         if may_fail && backups.are_tight {
             backups.vary_limits();
         }

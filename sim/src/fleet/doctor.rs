@@ -10,6 +10,7 @@ use super::machine::address_of;
 use super::waiting::Waiting;
 use super::{Fleet, SECOND};
 use crate::check::{Rule, Verdict, Violation};
+use crate::disturbances::{self, Cause, DELAYS, Need, Scope};
 
 /// How long a verdict may lag behind the cluster.
 const PATIENCE: u64 = 30 * SECOND;
@@ -61,18 +62,48 @@ pub(crate) async fn check_verdict(workload: &mut impl Waiting, seat: usize) -> V
     Ok(())
 }
 
-/// A complete cluster becomes "Healthy". If nothing has disturbed it, no finding is above info.
+/// What explains a finding about a healthy cluster.
+fn need_of(finding: &str) -> Need<'static> {
+    use Cause::{Backup, Damage, Down, Election, Fork, Link, Membership, Pause, SlowDisk, Weather};
+    use Scope::{Any, Listed};
+    /// Some findings report the past. This is longer than a run.
+    const PAST: u64 = 15 * 60 * SECOND;
+    let (delay, causes): (_, &[(Scope, &[Cause])]) = match finding {
+        "elections" => (PAST, &[(Listed, &[Election, Fork, Down, Weather])]),
+        "self-repair" => (PAST, &[(Listed, &[Damage, Fork])]),
+        "restored-without-backup" | "cluster-replaced" | "backup-other-history" => {
+            (PAST, &[(Any, &[Fork, Damage])])
+        }
+        "backup-old" | "backup-damaged" | "backup-unpruned" | "backup-takeover" => {
+            (PAST, &[(Any, &[Backup, Fork, Cause::WrongClock])])
+        }
+        "clock-skew" => (PATIENCE, &[(Listed, &[Cause::WrongClock, Link, Pause, Weather])]),
+        "slow-disk" => (4 * PATIENCE, &[(Listed, &[SlowDisk, Pause])]),
+        "slow-link" => (PATIENCE, &[(Listed, &[Link, Weather, Pause])]),
+        "memory-limit" => (PATIENCE, &[(Listed, &[Cause::MemoryLimit])]),
+        "learner-stuck" => (0, &[(Listed, &[Cause::Learner])]),
+        "mixed-versions" | "upgrade-pending" => {
+            (PATIENCE, &[(Listed, &[Cause::OldVersion, Cause::OldFormat])])
+        }
+        _ => (PATIENCE, &[(Listed, DELAYS), (Any, &[Membership, Fork])]),
+    };
+    Need { rule: Rule::Diagnosis, causes, delay }
+}
+
+/// A complete cluster becomes "Healthy". Each finding above info needs a cause.
 pub(crate) async fn await_health(workload: &mut impl Waiting, seat: usize) -> Verdict {
     let end = workload.fleet().now + 3 * PATIENCE;
     while workload.fleet().now < end {
         if let Some(FindingsResponse { mut findings, .. }) = if_healthy(workload, seat).await? {
             let is_pair = voters(workload, seat).len() == 2;
             findings.retain(|it| it.level != "note" && !(is_pair && it.id == "no-margin"));
-            return Rule::Diagnosis.require_unless(
-                workload.fleet().is_disturbed,
-                findings.is_empty(),
-                || format!("without any fault, m{seat} reports {findings:?}"),
-            );
+            Rule::Diagnosis.judge();
+            let fleet = workload.fleet();
+            return findings.iter().try_for_each(|finding| {
+                disturbances::explain(fleet, (seat, fleet.now), &need_of(&finding.id), || {
+                    format!("m{seat} reports {finding:?}")
+                })
+            });
         }
         workload.wait(SECOND / 2).await?;
     }

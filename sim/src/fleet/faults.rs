@@ -5,10 +5,11 @@ use quorra_core::replica::Replica;
 use quorra_net::host::Input;
 
 use super::machine::Machine;
-use super::{Event, Fleet, MILLISECOND, News};
+use super::{Event, Fleet, MILLISECOND, News, SECOND};
 use crate::check::Verdict;
 use crate::coverage::{Activity, Hazard};
 use crate::disk::Crash;
+use crate::disturbances::{Cause, Causes};
 use crate::exclusions::AIMED;
 use crate::faults::Fault;
 use crate::member::Standing;
@@ -70,7 +71,6 @@ impl Fleet {
 
     /// The shared faults choose among replicas, so processes that have none yet are crashed here.
     fn before_strike(&mut self, fault: Fault) {
-        self.is_disturbed = true;
         self.news.push_back(News::Struck(fault));
         let how = match fault {
             Fault::Kill => Crash::Process,
@@ -108,6 +108,7 @@ impl Fleet {
     /// Breaks some of a member's connections, at both ends.
     fn reset_some(&mut self, victim: usize) -> bool {
         self.note_fault(victim, || format!("some connections of m{victim} are reset"));
+        self.disturb(Cause::Link, victim);
         let mut open = self.wires.of(Owner::Member(victim, self.machines[victim].incarnation));
         open.retain(|_| self.chance.per_mille(500));
         open.iter().for_each(|(wire, _)| self.wires.cut(*wire));
@@ -116,6 +117,8 @@ impl Fleet {
 }
 
 impl World for Fleet {
+    const RECONNECTION: u64 = 8 * SECOND;
+
     fn at(&mut self, seat: usize) -> (Stage<'_>, Seat<'_>) {
         let machine = &mut self.machines[seat];
         let (replica, handicap) =
@@ -134,6 +137,7 @@ impl World for Fleet {
             skew: &mut self.skew,
             versions: &mut self.versions,
             shared: machine.as_copy.as_mut().unwrap_or(&mut self.shared),
+            disturbances: &mut self.disturbances,
         };
         let seat = Seat {
             id: machine.identity.id,
@@ -220,6 +224,10 @@ impl World for Fleet {
     /// Only where no operator is at work.
     fn can_roll_back(&self, seat: usize) -> bool {
         !self.machines[seat].founders.is_empty() && !self.swarm.draws(Fault::Membership)
+    }
+
+    fn add_causes(&self, seat: usize, causes: &mut Causes) {
+        self.add_own_causes(seat, causes);
     }
 
     fn forget(&mut self, seat: usize) {

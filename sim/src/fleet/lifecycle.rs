@@ -230,7 +230,7 @@ impl Fleet {
             return;
         }
         machine.voters = machine.voters();
-        (machine.process, machine.starting, self.is_disturbed) = (None, None, true);
+        (machine.process, machine.starting) = (None, None);
         self.news.push_back(News::Ended(seat, machine.incarnation));
         if machine.flags.is_supervised {
             let pause = self.chance.between(100, 2_500) * MILLISECOND;

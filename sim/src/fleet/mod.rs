@@ -9,13 +9,14 @@
 //! | `machine`, `lifecycle` | flags, disks and clocks; deploy, start, crash and wipe |
 //! | `starting`, `record_writer` | the production start procedure, and the files that steer it |
 //! | `process`, `turn` | the event loop in production's order, and every action of a host |
-//! | `faults` | the faults; [`crate::exclusions`] lists what each workload leaves out |
+//! | `faults`, `causes` | the faults, and what they explain; [`crate::exclusions`] lists what each workload leaves out |
 //! | `histories`, `preconditions`, `backups`, `restores`, `doctor`, `warnings` | the common checks |
 //! | `go_client` | a client with the rules of etcd's Go client for endpoints and retries |
 //! | `calls`, `waiting` | single requests, and workloads that have madsim tasks |
 
 mod backups;
 pub(crate) mod calls;
+mod causes;
 #[cfg(madsim)]
 pub(crate) mod doctor;
 mod faults;
@@ -33,7 +34,7 @@ pub(crate) mod step;
 mod turn;
 #[cfg(madsim)]
 pub(crate) mod waiting;
-pub(crate) mod warnings;
+mod warnings;
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -46,6 +47,7 @@ use crate::chance::Chance;
 use crate::check::{Verdict, Violation};
 use crate::clock::Skew;
 use crate::coverage::Activity;
+use crate::disturbances::{self, Disturbances};
 use crate::faults::{Fault, Swarm};
 use crate::network::Network;
 use crate::options::Plant;
@@ -61,7 +63,6 @@ use calls::Calls;
 use histories::Histories;
 pub(crate) use lifecycle::Launch;
 use machine::Machine;
-use warnings::Cause;
 
 /// The time that an event-loop iteration takes. All times are in nanoseconds.
 pub(crate) const TURN: u64 = 50_000;
@@ -159,12 +160,7 @@ pub(crate) struct Fleet {
     pub(crate) refused_per_mille: u64,
     /// An operator is ready to replace a member that loses its disk.
     pub(crate) is_tended: bool,
-    /// A fault, or something that the workload does, explains delays and lost connections from now on.
-    pub(crate) is_disturbed: bool,
-    /// Parts of the warnings that the workload causes on purpose.
-    pub(crate) expected_warnings: Vec<&'static str>,
-    /// What the actors of this run do that explains warnings.
-    pub(crate) causes: BTreeSet<Cause>,
+    disturbances: Disturbances,
     activities: BTreeSet<Activity>,
     backups: Option<Backups>,
     calls: Calls,
@@ -178,11 +174,6 @@ impl Fleet {
     pub(crate) fn new(swarm: Swarm, windows: Vec<usize>, trace: Trace, mut chance: Chance) -> Self {
         let seats = swarm.voters + swarm.spares;
         let network = Network::new(swarm.weather.clone(), chance.fork());
-        // These faults can have an effect before they first strike.
-        let mut at_first = swarm.clone();
-        at_first.faults.retain(|it, _| {
-            matches!(it, Fault::Upgrade | Fault::Membership | Fault::FailedSync | Fault::Transfer)
-        });
         Self {
             plant: None,
             now: 0,
@@ -196,9 +187,7 @@ impl Fleet {
             client_places: 0,
             refused_per_mille: 0,
             is_tended: false,
-            is_disturbed: !at_first.is_fast(),
-            expected_warnings: Vec::new(),
-            causes: BTreeSet::new(),
+            disturbances: Disturbances::default(),
             activities: BTreeSet::new(),
             backups: None,
             calls: Calls::default(),
@@ -243,6 +232,7 @@ impl Fleet {
             self.queue.pop().ok_or_else(|| Violation("nothing is left to happen".into()))?;
         self.trace.note_network(self.now, &self.wires.network, self.machines.len());
         self.advance_to(time);
+        disturbances::survey_if_due(self);
         match event {
             Event::Turn(seat, incarnation) => {
                 return Ok(self.begin_turn(seat, incarnation, time)?.then_some(seat));

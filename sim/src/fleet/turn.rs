@@ -11,6 +11,7 @@ use crate::chance::nanos;
 use crate::check::{Rule, Verdict, Violation};
 use crate::coverage::Hazard;
 use crate::disk::Crash;
+use crate::disturbances::Cause;
 use crate::wires::{Owner, WireId, Wires};
 use crate::world::{Step, World, disks, processes};
 
@@ -48,6 +49,10 @@ impl Fleet {
 
     /// Gives a host an input with its next turn.
     pub(crate) fn tell(&mut self, seat: usize, incarnation: u64, input: Input<'static>) {
+        if let Input::Memory { resident_bytes, bytes_max } = input {
+            // A member reserves a part of its limit for cleaning up.
+            self.set_disturbed(Cause::MemoryLimit, seat, resident_bytes > bytes_max / 3);
+        }
         self.touch(seat, incarnation, |process, _| process.inputs.push(input));
     }
 
@@ -65,8 +70,8 @@ impl Fleet {
         let machine = &self.machines[seat];
         let answers_peers = machine.starting.as_ref().is_some_and(|it| it.answers_peers());
         let listens = machine.process.is_some() || answers_peers && listener == Listener::Peer;
-        let may_refuse = self.troubled && self.is_disturbed;
-        if !listens || may_refuse && self.chance.per_mille(self.refused_per_mille) {
+        if !listens || self.troubled && self.chance.per_mille(self.refused_per_mille) {
+            self.disturb(if listens { Cause::Link } else { Cause::Down }, seat);
             return self.wires.answer_knock(wire, None);
         }
         self.wires.answer_knock(wire, Some(Owner::Member(seat, machine.incarnation)));

@@ -1,96 +1,78 @@
 //! A member may warn only if there is something to warn of.
-//!
-//! A warning in [`TABLE`] needs a cause of its own kind, earlier in the run. Any fault explains the
-//! others, such as a lost connection or a slow request.
 
 use quorra_net::host::Level;
 
-use super::Fleet;
+use super::{Fleet, SECOND};
 use crate::check::{Rule, Verdict};
-use crate::faults::Fault;
-
-/// What can explain a warning.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Cause {
-    /// This fault has struck some member.
-    Struck(Fault),
-    /// The member's own disk has been full or unreadable, or has failed a sync.
-    OwnDiskFailed,
-    /// The network loses packets, and each retransmission holds up a connection.
-    PacketLoss,
-    /// The members have a storage quota.
-    Quota,
-    /// A cluster was forced, restored or bootstrapped again, or a data directory was copied.
-    Fork,
-
-    // A workload declares the rest in `Fleet::causes`.
-    /// An operator removes members.
-    Removals,
-    /// A client raises alarms.
-    Alarms,
-    /// A client enables v3 authentication.
-    V3Auth,
-    /// Some machines begin with an earlier version.
-    OldVersions,
-    /// A client sends garbage, or does not read.
-    HostileClient,
-}
-
-/// Parts of warnings, and the causes of which they need one. The first row that matches counts.
-const TABLE: &[(&[&str], &[Cause])] = {
-    use Cause::{
-        Alarms, Fork, HostileClient, OldVersions, OwnDiskFailed, PacketLoss, Quota, Removals,
-        Struck, V3Auth,
-    };
-    use Fault::{AllDisksSlow, EmptiedDirectory, FullDisk, MemoryLimit, Pause, SlowDisk};
-    &[
-        (&["--memory-limit is reached"], &[Struck(MemoryLimit)]),
-        (&["is exhausted"], &[Struck(MemoryLimit), HostileClient]),
-        (&["the disk hangs"], &[Struck(SlowDisk), Struck(AllDisksSlow), Struck(Pause)]),
-        (
-            &["this member is stalled"],
-            &[OwnDiskFailed, PacketLoss, Struck(SlowDisk), Struck(AllDisksSlow), Struck(Pause)],
-        ),
-        (&["CORRUPT"], &[Alarms]),
-        (&["alarm raised", "alarm disarmed"], &[Alarms, Quota, Struck(FullDisk)]),
-        (&["the v2 API accepts writes"], &[V3Auth]),
-        (&["removed from the cluster"], &[Removals]),
-        (&["may run on a copy"], &[Fork]),
-        (&["history", "serves clients again"], &[Fork, Struck(EmptiedDirectory)]),
-        (&["cluster ID mismatch"], &[Fork, HostileClient]),
-        (&["cannot read a message from peer"], &[HostileClient]),
-        (&["unsupported protocol version"], &[OldVersions, HostileClient]),
-        (&["the state hash of a member differs"], &[Fork]),
-        (&["too many connections", "an etcd member tried to connect"], &[]),
-    ]
+use crate::disturbances::Cause::{
+    AlarmRequest, CorruptAlarm, Damage, Down, Fork, FullDisk, HostileClient, Link, Membership,
+    MemoryLimit, NoSpaceAlarm, OldVersion, Outsider, Overload, Pause, Quota, Restored, SlowDisk,
+    Start, V3Auth, Weather,
 };
+use crate::disturbances::Scope::{Any, Listed, Own, Service};
+use crate::disturbances::{self, Cause, DELAYS, Need, Scope};
+
+/// Parts of warnings, how many seconds they may come late, and the causes of which they need one.
+type Row = (&'static [&'static str], u64, &'static [(Scope, &'static [Cause])]);
+
+/// The first row that matches counts.
+const TABLE: &[Row] = &[
+    (&["--memory-limit is reached"], 0, &[(Own, &[MemoryLimit])]),
+    (&["is exhausted"], 0, &[(Own, &[MemoryLimit, HostileClient, Overload])]),
+    (&["the disk hangs"], 0, &[(Own, &[SlowDisk, Pause])]),
+    (&["this member is stalled"], 5, &[(Service, DELAYS)]),
+    (&["CORRUPT"], 0, &[(Listed, &[AlarmRequest, CorruptAlarm])]),
+    (
+        &["alarm raised", "alarm disarmed"],
+        0,
+        &[(Listed, &[AlarmRequest, Quota, FullDisk, NoSpaceAlarm])],
+    ),
+    (&["the v2 API accepts writes"], 0, &[(Own, &[V3Auth])]),
+    (&["removed from the cluster"], 0, &[(Any, &[Membership, Outsider, Fork])]),
+    (&["may run on a copy", "the state hash of a member differs"], 5, &[(Any, &[Fork])]),
+    // A restored member that learns its history reconnects to the peers that have not confirmed it yet.
+    (&["the peer has another history"], 5, &[(Any, &[Fork, Damage]), (Own, &[Restored])]),
+    (&["history", "serves clients again"], 5, &[(Any, &[Fork, Damage])]),
+    (&["cluster ID mismatch"], 0, &[(Any, &[Fork]), (Own, &[HostileClient])]),
+    (&["cannot read a message from peer"], 0, &[(Own, &[HostileClient])]),
+    (&["unsupported protocol version"], 0, &[(Any, &[OldVersion]), (Own, &[HostileClient])]),
+    (&["too many connections", "an etcd member tried to connect"], 0, &[]),
+    (
+        &["lost the connection to peer"],
+        5,
+        &[
+            (Listed, &[Start, Down, Pause, Link, Weather, Damage]),
+            (Any, &[Membership, Outsider, Fork, OldVersion]),
+        ],
+    ),
+    // A request is logged when it ends.
+    (
+        &["request stats", "took too long"],
+        7,
+        &[(Service, DELAYS), (Any, &[Membership]), (Own, &[Overload, HostileClient])],
+    ),
+];
+
+/// All other warnings. Repeated ones are summarized after ten seconds.
+const OTHERS: Row = (
+    &[],
+    10,
+    &[
+        (Listed, DELAYS),
+        (Any, &[Membership, Outsider, Fork, OldVersion]),
+        (Own, &[HostileClient, Overload]),
+    ],
+);
 
 impl Fleet {
-    pub(super) fn check_log_line(&self, seat: usize, level: Level, line: &str) -> Verdict {
-        let has_any = |parts: &[&str]| parts.iter().any(|part| line.contains(part));
-        if level > Level::Warn || has_any(&self.expected_warnings) {
+    pub(super) fn check_log_line(&mut self, seat: usize, level: Level, line: &str) -> Verdict {
+        if level > Level::Warn {
             return Ok(());
         }
-        if let Some((_, causes)) = TABLE.iter().find(|(parts, _)| has_any(parts)) {
-            return Rule::Quiet.require(causes.iter().any(|it| self.has_cause(seat, *it)), || {
-                format!("with none of the causes {causes:?}, m{seat} logs: {line}")
-            });
-        }
-        let history = self.machines[seat].history;
-        let is_led = history.is_some_and(|it| self.now >= self.histories[it].led_from());
-        Rule::Quiet
-            .require_unless(self.is_disturbed || !is_led, false, || format!("m{seat} logs: {line}"))
-    }
-
-    fn has_cause(&self, seat: usize, cause: Cause) -> bool {
-        match cause {
-            Cause::Struck(fault) => self.trace.struck().contains_key(&fault),
-            Cause::OwnDiskFailed => self.machines[seat].disk.has_failed(),
-            Cause::PacketLoss => self.swarm.weather.loss > 0,
-            Cause::Quota => self.swarm.knobs.quota_bytes.is_some(),
-            Cause::Fork => self.histories.has_forked,
-            declared => self.causes.contains(&declared),
-        }
+        let row = TABLE.iter().find(|(parts, ..)| parts.iter().any(|part| line.contains(part)));
+        let &(_, seconds, causes) = row.unwrap_or(&OTHERS);
+        let need = Need { rule: Rule::Quiet, causes, delay: seconds * SECOND };
+        disturbances::explain(self, (seat, self.now), &need, || format!("m{seat} logs: {line}"))
     }
 }
 
@@ -100,18 +82,34 @@ mod tests {
     use crate::chance::Chance;
     use crate::faults::Swarm;
     use crate::trace::Trace;
+    use crate::world::World;
+
+    fn calm_fleet() -> Fleet {
+        let mut chance = Chance::new(0);
+        let mut swarm = Swarm::draw(&mut chance);
+        swarm.calm_down();
+        swarm.voters = 3;
+        Fleet::new(swarm, vec![65_536], Trace::new(false), chance)
+    }
+
+    fn may_log(fleet: &mut Fleet, line: &str) -> [bool; 3] {
+        [0, 1, 2].map(|seat| fleet.check_log_line(seat, Level::Warn, line).is_ok())
+    }
 
     #[test]
-    fn a_fault_explains_only_the_warnings_of_its_kind() {
-        let mut chance = Chance::new(0);
-        let mut fleet = Fleet::new(Swarm::draw(&mut chance), vec![1], Trace::new(false), chance);
-        fleet.is_disturbed = true;
-        let mut explained_after = |fault| {
-            fleet.trace.strike(fault);
-            ["lost the connection to peer", "the disk hangs", "too many connections"]
-                .map(|line| fleet.check_log_line(0, Level::Warn, line).is_ok())
-        };
-        assert_eq!(explained_after(Fault::Partition), [true, false, false]);
-        assert_eq!(explained_after(Fault::SlowDisk), [true, true, false]);
+    fn a_cause_explains_only_its_kind_at_its_member_for_a_while() {
+        let mut fleet = calm_fleet();
+        fleet.disturb(SlowDisk, 0);
+        fleet.disturb(Link, 1);
+        assert_eq!(may_log(&mut fleet, "the disk hangs"), [true, false, false]);
+        fleet.advance_to(20 * SECOND);
+        assert_eq!(may_log(&mut fleet, "the disk hangs"), [false; 3]);
+    }
+
+    #[test]
+    fn a_partition_explains_a_stall() {
+        let mut fleet = calm_fleet();
+        fleet.wires.network.separate(&[0], &[1]);
+        assert_eq!(may_log(&mut fleet, "this member is stalled"), [true, true, false]);
     }
 }

@@ -15,8 +15,9 @@ use super::errands::{self, Line};
 use super::listening::{Ear, Told};
 use super::{Guest, HISTORY, HostWorld, services};
 use crate::chance::Chance;
-use crate::check::{Rule, Verdict, Violation};
+use crate::check::{Rule, Verdict, Violation, refusals};
 use crate::describe::shortened;
+use crate::disturbances::{self, Cause};
 use crate::faults::Fault;
 use crate::http::habits::Habits;
 use crate::http::talk::field;
@@ -135,6 +136,11 @@ impl HostWorld {
             return self.drop_errand(guest);
         };
         (errand.call, errand.asked) = (self.history.next_call(), self.fleet.now);
+        if line.0.contains("ACTIVATE") {
+            self.fleet.disturb(Cause::AlarmRequest, errand.seat);
+        } else if line.0.contains("MoveLeader") && line.expectation().contains("OK") {
+            self.fleet.disturb(Cause::Transfer, errand.seat);
+        }
         errand.response.clear();
         errand.ear.ask(errand.call as u64, &line.call());
         let request = &line.request().get(..100).unwrap_or_else(|| line.request());
@@ -190,13 +196,16 @@ impl HostWorld {
             .trace
             .record(self.fleet.now, &Step::Told { call, outcome: &error.unwrap_or("OK") });
         if !line.expects(error.map_or(Ok(&response), Err)) {
-            let may_be_slow =
-                !self.fleet.swarm.is_fast() || asked < self.fleet.histories[HISTORY].led_from();
-            let has_cause = error.is_some_and(|text| {
-                services::is_unavailable(text) && (may_be_slow || !text.contains("timed out"))
-            });
             self.drop_errand(guest);
-            return Rule::Explained.require(has_cause, || {
+            if let Some(text) = error.filter(|it| services::is_unavailable(it)) {
+                return disturbances::explain(
+                    &mut self.fleet,
+                    (seat, asked),
+                    &refusals::need_of(text),
+                    || format!("m{seat} fails call {call} with: {text}"),
+                );
+            }
+            return Rule::Explained.require(false, || {
                 let (got, wanted) =
                     (error.map_or_else(|| shortened(&response), str::to_owned), line.expectation());
                 format!("m{seat} answers call {call} with {got}, but it should answer: {wanted}")

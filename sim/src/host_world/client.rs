@@ -13,8 +13,10 @@ use super::liveness::FAST_SILENCE;
 use super::{Guest, HostWorld, leases, v2, v3 as words};
 use crate::callers;
 use crate::chance::{Chance, nanos};
+use crate::check::refusals::{self, Failed};
 use crate::check::{Rule, Verdict};
 use crate::coverage::Rare;
+use crate::disturbances;
 use crate::fleet::step::Traffic;
 use crate::history::{Operation, Outcome};
 use crate::http::habits::Habits;
@@ -453,6 +455,9 @@ impl HostWorld {
         self.keeps_up((call, seat), open.told, &outcome)?;
         self.client(guest).served += usize::from(Self::serves(&outcome));
         self.history.end(operation, self.fleet.now, outcome);
+        if let Some(failed) = Failed::of(&self.history.operations()[operation]) {
+            failed.check(&mut self.fleet)?;
+        }
         if self.epochs[guest] > 0 {
             self.plan(guest);
         }
@@ -494,14 +499,14 @@ impl HostWorld {
     }
 
     /// A member resets a stream, or closes the connection. In a fast world no call may be open.
-    fn check_dropped(&self, guest: usize, token: Option<Token>) -> Verdict {
+    fn check_dropped(&mut self, guest: usize, token: Option<Token>) -> Verdict {
         let Guest::Client(Client { line: Some(line), .. }) = &self.guests[guest] else {
             return Ok(());
         };
         let dropped = line.calls.iter().find(|(own, _)| token.is_none_or(|token| token == **own));
         let Some((_, open)) = dropped else { return Ok(()) };
         let Operation { call, seat, started, .. } = self.history.operations()[open.operation];
-        Rule::Answered.require(!self.is_fast_since(started), || {
+        disturbances::explain(&mut self.fleet, (seat, started), &refusals::UNAVAILABLE, || {
             format!("m{seat} drops call {call} without a response")
         })
     }

@@ -14,7 +14,6 @@ use super::{Guest, HISTORY, HostWorld, watcher};
 use crate::chance::nanos;
 use crate::check::lifetimes::overdue;
 use crate::check::memory::{self, Healed};
-use crate::check::refusals::{self, Causes};
 use crate::check::size::{check_chunks, overgrown};
 use crate::check::{Rule, Under, Verdict, leases, replay, require, services};
 use crate::disk::Crash;
@@ -59,16 +58,12 @@ impl HostWorld {
                 &self.fleet.histories[HISTORY].whole_ledger()?,
             )?;
         }
-        let causes = Causes { raised, led_from: self.fleet.histories[HISTORY].led_from() };
-        refusals::check(&self.history, &self.fleet.swarm, causes)?;
         self.audit.check(&self.history)?;
         self.fleet.end_faults();
         if self.fleet.swarm.is_calm() {
             // A later write would wake a stream that hangs.
             self.await_watches()?;
         }
-        // The rest of the run stops members and slows disks.
-        self.fleet.is_disturbed = true;
         self.end_succession();
         self.hold_minority_down();
         self.settle("a majority is healed").under(Rule::Recovers)?;

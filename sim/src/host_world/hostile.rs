@@ -8,7 +8,9 @@ use quorra_net::host::Listener;
 
 use super::{Guest, HostWorld};
 use crate::chance::Chance;
+use crate::disturbances::Cause;
 use crate::wires::{Read, WireId, Written};
+use crate::world::World;
 
 /// One of them: what it still has to say, and how fast.
 #[derive(Debug, Default)]
@@ -67,6 +69,7 @@ impl HostWorld {
             let seat = self.fleet.chance.index(self.fleet.machines.len());
             let peer = self.fleet.chance.per_mille(300);
             let listener = if peer { Listener::Peer } else { Listener::Client };
+            self.fleet.disturb(Cause::HostileClient, seat);
             let wire = self.call_up(guest, seat, listener);
             let forges = peer && self.fleet.chance.per_mille(500);
             let forged = if forges { self.forge(seat) } else { None };

@@ -38,7 +38,6 @@ use crate::check::services::Observation;
 use crate::check::watches::Watch;
 use crate::exclusions;
 use crate::faults::{Fault, Part, Swarm};
-use crate::fleet::warnings::Cause;
 use crate::fleet::{self, Fleet, News, Workload as _};
 use crate::history::History;
 use crate::options::{self, Plant};
@@ -187,26 +186,10 @@ impl HostWorld {
     }
 
     fn deploy(&mut self) {
-        let is_hostile = self.guests.iter().any(|guest| matches!(guest, Guest::Hostile(_)));
-        let causes = [
-            (Cause::HostileClient, is_hostile),
-            (Cause::OldVersions, self.fleet.swarm.draws(Fault::Upgrade)),
-            (Cause::Alarms, self.raised_alarm().is_some()),
-            (Cause::V3Auth, matches!(self.tenants, Some(Tenants::Users(_)))),
-            (Cause::Removals, self.guests.iter().any(|guest| matches!(guest, Guest::Operator(_)))),
-        ];
-        self.fleet.causes.extend(causes.into_iter().filter_map(|(it, holds)| holds.then_some(it)));
-        let causes_warnings = self.fleet.swarm.knobs.quota_bytes.is_some()
-            || self.raised_alarm().is_some()
-            || self.tenants.is_some()
-            || is_hostile;
         let signs_tokens = self.tenants.as_ref().is_some_and(Tenants::have_signed_tokens);
         let fleet = &mut self.fleet;
         fleet.deploy_voters();
-        fleet.is_disturbed |= causes_warnings;
         fleet.wires.has_wide_peers = fleet.swarm.is_fast();
-        // A narrow window makes a member's peers slow.
-        fleet.is_disturbed |= !fleet.wires.has_wide_peers && fleet.wires.is_narrow();
         fleet.client_places = self.guests.len();
         fleet.refused_per_mille = if fleet.swarm.is_calm() { 0 } else { 10 };
         for machine in &mut fleet.machines {

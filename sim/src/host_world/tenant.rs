@@ -10,8 +10,10 @@ use quorra_core::store::v3::auth::Refusal;
 use quorra_net::host::Listener;
 
 use super::{Guest, HISTORY, HostWorld, services};
+use crate::check::refusals;
 use crate::check::services::Observation;
 use crate::check::{Rule, Verdict};
+use crate::disturbances;
 use crate::fleet::step::Traffic;
 use crate::http::habits::Habits;
 use crate::http::protocol::{Exchanged, Talk};
@@ -204,18 +206,13 @@ impl HostWorld {
                     let text = field(fields, "grpc-message").unwrap_or_default().to_owned();
                     let (asked, Tenant { seat, call, .. }) = (open.asked, &*self.tenant(guest));
                     let (seat, call) = (*seat, *call);
-                    let is_lost = [
-                        "timed out",
-                        "etcdserver: no leader",
-                        "leader changed",
-                        "cut off",
-                        "no connection available",
-                        "not found a leader",
-                    ];
-                    let is_lost = is_lost.iter().any(|part| text.contains(part));
-                    Rule::Answered.require(!is_lost || !self.is_fast_since(asked), || {
-                        format!("m{seat} fails call {call} with: {text}")
-                    })?;
+                    // A compaction aborts a download that this tenant reads slowly.
+                    if services::is_unavailable(&text) && !text.contains("download was aborted") {
+                        let need = refusals::need_of(&text);
+                        disturbances::explain(&mut self.fleet, (seat, asked), &need, || {
+                            format!("m{seat} fails call {call} with: {text}")
+                        })?;
+                    }
                     services::refusal(&text)?
                 } else if matches!(open.ask, Ask::Snapshot) {
                     let file = std::mem::take(&mut open.file).into();

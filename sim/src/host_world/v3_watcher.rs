@@ -18,11 +18,12 @@ use super::liveness::FAST_SILENCE;
 use super::v3::{Form, ends, gateway_refusal, grpc_call, record, refusal, revision, text};
 use super::{Guest, HostWorld};
 use crate::chance::Chance;
+use crate::check::refusals;
 use crate::check::watches::{End, Response, Watch};
 use crate::check::{Rule, Verdict, Violation};
 use crate::coverage::Rare;
 use crate::describe::{Describe, list, shortened};
-use crate::faults::Fault;
+use crate::disturbances;
 use crate::http::habits::Habits;
 use crate::http::talk::{Call, field};
 use crate::model::v3::Change;
@@ -50,6 +51,8 @@ struct Stream {
     is_grpc: bool,
     seat: usize,
     began: u64,
+    /// How many valid watches the member has refused.
+    refusals: usize,
     watches: Vec<Open>,
     /// The places of the watches that are not confirmed yet. None is a request that must be refused.
     creating: VecDeque<Option<usize>>,
@@ -196,6 +199,7 @@ impl HostWorld {
             is_grpc,
             seat,
             began: self.fleet.now,
+            refusals: 0,
             watches: Vec::new(),
             creating: VecDeque::new(),
             places: BTreeMap::new(),
@@ -262,7 +266,6 @@ impl HostWorld {
     }
 
     pub(super) fn on_v3_told(&mut self, guest: usize, told: Told) -> Verdict {
-        let may_refuse = self.fleet.swarm.draws(Fault::MemoryLimit);
         let Guest::V3Watcher(Watcher { stream: Some(stream), .. }) = &mut self.guests[guest] else {
             return Ok(());
         };
@@ -271,10 +274,16 @@ impl HostWorld {
             Told::Head(..) => return Ok(()),
             Told::Line(message) => {
                 let Some(response) = stream.read(&message)? else { return Ok(()) };
-                return stream.on_response(
-                    (self.fleet.now, &mut self.fleet.trace),
-                    response,
-                    may_refuse,
+                let refused = stream.refusals;
+                stream.on_response((self.fleet.now, &mut self.fleet.trace), response)?;
+                if stream.refusals == refused {
+                    return Ok(());
+                }
+                return disturbances::explain(
+                    &mut self.fleet,
+                    (seat, began),
+                    &refusals::MEMORY_LIMIT,
+                    || format!("m{seat} refuses a valid watch"),
                 );
             }
             Told::End(fields) if stream.is_grpc => {
@@ -286,9 +295,11 @@ impl HostWorld {
         }
         let running =
             stream.watches.iter().find(|open| open.is_running()).map(|open| open.watch.call);
-        Rule::Answered.require(running.is_none() || !self.is_fast_since(began), || {
-            format!("m{seat} ends the stream of call {}", running.unwrap_or(0))
-        })?;
+        if let Some(call) = running {
+            disturbances::explain(&mut self.fleet, (seat, began), &refusals::UNAVAILABLE, || {
+                format!("m{seat} ends the stream of call {call}")
+            })?;
+        }
         self.end_v3_watches(guest, leaves);
         Ok(())
     }
@@ -376,12 +387,7 @@ impl Stream {
         }
     }
 
-    fn on_response(
-        &mut self,
-        (now, trace): (u64, &mut Trace),
-        response: WatchResponse,
-        may_refuse: bool,
-    ) -> Verdict {
+    fn on_response(&mut self, (now, trace): (u64, &mut Trace), response: WatchResponse) -> Verdict {
         let (id, revision) = (response.watch_id, revision(response.header.clone()));
         let bare = WatchResponse {
             header: None,
@@ -394,7 +400,8 @@ impl Stream {
             (Some(Some(None)), _) => id == -1 && response.canceled,
             (Some(Some(Some(place))), -1) => {
                 self.watches[place].watch.end = Some(End::Cancelled);
-                may_refuse && response.canceled
+                self.refusals += 1;
+                response.canceled
             }
             (Some(Some(Some(place))), _) => {
                 let open = &mut self.watches[place];

@@ -14,6 +14,7 @@ use super::{COPY, Deployment, ImportWorld};
 use crate::check::{Verdict, Violation};
 use crate::coverage::Activity;
 use crate::disk::Crash;
+use crate::disturbances::Cause;
 use crate::faults::Fault;
 use crate::fleet::waiting::Waiting;
 use crate::fleet::{Fleet, News, SECOND, Workload};
@@ -114,6 +115,7 @@ impl Workload for ImportWorld {
     }
 
     fn on_news(&mut self, news: News) -> Verdict {
+        self.calls.alarmed.drain(..).for_each(|at| self.fleet.disturb(Cause::AlarmRequest, at));
         match news {
             News::Tick => self.on_tick()?,
             News::Timer(..) => self.driver_turns += 1,

@@ -298,6 +298,8 @@ pub(super) struct Calls {
     pub(super) late_per_mille: u64,
     /// When a request was last held back.
     pub(super) delayed_at: u64,
+    /// The members that were asked to change an alarm, until the world takes note.
+    pub(super) alarmed: Vec<usize>,
     /// How many requests importers have sent.
     pub(super) importer_requests: u64,
     /// The source's addresses lead to the copy, as after a change of DNS or of a load balancer.
@@ -316,6 +318,7 @@ impl Calls {
         Self {
             late_per_mille: 0,
             delayed_at: 0,
+            alarmed: Vec::new(),
             importer_requests: 0,
             is_redirected: false,
             coverage: Coverage::default(),
@@ -342,10 +345,7 @@ impl Calls {
             let Request(route, call, _) = &request;
             let is_importer = route.from != CONSOLE;
             self.importer_requests += u64::from(is_importer);
-            let changes_fence = call.target.ends_with("/Alarm")
-                && decode::<AlarmRequest>(call.body.slice(PREFIX_BYTES..)).action
-                    != AlarmAction::GET;
-            let odds = self.late_per_mille / if changes_fence { 1 } else { 100 };
+            let odds = self.late_per_mille / if changes_fence(call) { 1 } else { 100 };
             if is_importer && self.chance.per_mille(odds) {
                 self.delayed_at = wires.now();
                 self.late.push((wires.now() + self.chance.between(0, 10 * SECOND), request));
@@ -357,6 +357,7 @@ impl Calls {
     }
 
     fn send(&mut self, Request(route, call, stream): Request, wires: &mut Wires) -> Verdict {
+        self.alarmed.extend(changes_fence(&call).then_some(route.to));
         let wire = *route.wire.get_or_init(|| {
             let to = if self.is_redirected && route.to < COPY { COPY } else { route.to };
             let wire = wires.dial(
@@ -430,4 +431,9 @@ impl Calls {
         });
         Ok(())
     }
+}
+
+fn changes_fence(call: &Call) -> bool {
+    call.target.ends_with("/Alarm")
+        && decode::<AlarmRequest>(call.body.slice(PREFIX_BYTES..)).action != AlarmAction::GET
 }

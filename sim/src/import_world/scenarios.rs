@@ -21,8 +21,6 @@ fn run(script: impl AsyncFnOnce(&mut ImportWorld) -> Verdict) {
     let case = Case { faults: Some(BTreeSet::new()), ..Case::default() };
     let mut world = ImportWorld::of_case(0, &case, Trace::new(false));
     let verdict = Runtime::with_seed_and_config(0, madsim::Config::default()).block_on(async {
-        world.fleet.is_disturbed = true;
-        world.fleet.expected_warnings = vec!["alarm raised", "the v2 API accepts writes"];
         world.fleet.versions.request_finalization();
         world.fleet.tick_every(25 * MILLISECOND);
         world.set_up().await?;

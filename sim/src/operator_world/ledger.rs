@@ -215,6 +215,7 @@ impl Ledger {
 
     /// Checks what can be recovered from a directory.
     pub(super) fn check_recovered(&self, at: usize, state: &State) -> Verdict {
+        Rule::LastCopy.judge();
         let mut writes = self.directories[at].writes.iter().enumerate();
         let lost = writes.position(|(position, write)| write_in(state, position) != Some(*write));
         lost.map_or(Ok(()), |position| Err(self.replaced(at, position)))
@@ -249,8 +250,8 @@ impl Ledger {
     }
 
     fn append(&mut self, now: u64, at: usize, write: WriteId) -> Verdict {
-        if self.directories[at].writes.is_empty() && !self.applied.contains_key(&write) {
-            self.check_bootstrap(at)?;
+        if self.directories[at].writes.is_empty() {
+            self.check_first_write(at, write)?;
         }
         let directory = &mut self.directories[at];
         let (position, follows) = (directory.writes.len(), directory.writes.last().copied());
@@ -280,14 +281,14 @@ impl Ledger {
         })
     }
 
-    /// This machine applies the first write of a new, empty cluster.
-    fn check_bootstrap(&self, at: usize) -> Verdict {
+    /// A machine that has started empty beside a member's data must have joined an existing cluster.
+    fn check_first_write(&self, at: usize, write: WriteId) -> Verdict {
         let mut listed = self.directories[at].listed_with_data.iter();
-        match listed.find(|(other, since)| self.directories[*other].since == Some(*since)) {
-            Some((other, _)) => Err(Rule::NoEmptyCluster
-                .broken(&format!("m{at} serves a new cluster, although m{other} holds data"))),
-            None => Ok(()),
-        }
+        let holder = listed.find(|(other, since)| self.directories[*other].since == Some(*since));
+        let Some((other, _)) = holder else { return Ok(()) };
+        Rule::NoEmptyCluster.require(self.applied.contains_key(&write), || {
+            format!("m{at} serves a new cluster, although m{other} holds data")
+        })
     }
 
     /// A client was told that its write has this revision.

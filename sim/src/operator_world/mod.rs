@@ -42,7 +42,6 @@ use crate::coverage::Activity;
 use crate::exclusions;
 use crate::faults::{Fault, Swarm};
 use crate::fleet::waiting::Waiting;
-use crate::fleet::warnings::Cause;
 use crate::fleet::{Fleet, MILLISECOND, News, SECOND, Workload};
 use crate::member::Standing;
 use crate::options::World;
@@ -136,7 +135,7 @@ impl OperatorWorld {
         let deployment = Deployment {
             switches_to_existing: aside.per_mille(250),
             rejoins_wiped: aside.per_mille(600),
-            requires_all_members: aside.per_mille(450),
+            requires_all_members: aside.per_mille(550),
             begins_with_previous_version: aside.per_mille(300),
             grows_from_one: aside.per_mille(200),
             always_restarts: aside.per_mille(600),
@@ -154,12 +153,10 @@ impl OperatorWorld {
         swarm.spares = MACHINES - swarm.voters;
         let mut fleet = Fleet::new(swarm, vec![65_536], trace, chance);
         fleet.client_places = 1;
-        fleet.causes.insert(Cause::Removals);
         // The operator chooses the versions, so `upgrades` checks when they are finalized.
         fleet.versions.request_finalization();
         fleet.tick_every(TICK);
         let version = if deployment.begins_with_previous_version {
-            fleet.causes.insert(Cause::OldVersions);
             upgrades::PREVIOUS
         } else {
             Level::CURRENT

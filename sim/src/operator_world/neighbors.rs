@@ -13,7 +13,6 @@ impl OperatorWorld {
         self.wipe(at)?;
         self.note(Kind::Member(at), format!("m{at} belongs to an unrelated cluster"));
         (self.services[at].listing, self.services[at].is_neighbor) = (Listing::Alone, true);
-        self.fleet.is_disturbed = true;
         if let Some(file) = self.snapshot.clone().filter(|_| self.fleet.chance.per_mille(400)) {
             self.restore_onto(at, file, self.fleet.now)?;
         }

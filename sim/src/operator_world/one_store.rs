@@ -2,10 +2,11 @@
 //!
 //! Two machines are *split* if each has applied a write that the other lacks. A client that is served by
 //! one, then by the other and then by the first again has seen something that no linearizable store does.
-//! That is excused only until the two have been in contact for five seconds, and where the manual lets both
-//! serve. An operator who overrules a decision, forces, restores or wipes starts the five seconds again.
+//! That is excused only until one of them has given way, for at most five seconds of contact, and where the
+//! manual lets both serve.
+//! An operator who overrules a decision, forces, restores or wipes starts the five seconds again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorra_core::history::HistoryId;
 use quorra_core::replica::Replica;
@@ -69,7 +70,12 @@ impl OperatorWorld {
             meeting.lasts = promise == Promise::Lasting;
             meeting.current += TICK;
             meeting.total += if meeting.current > REDIAL { TICK } else { 0 };
-            if meeting.due.is_none() && meeting.total + REDIAL >= GRACE {
+            let mut processes = pair.iter().flat_map(|at| &self.fleet.machines[*at].process);
+            // At first, a pause can also be due to a third history.
+            let histories = BTreeSet::from_iter(self.services.iter().filter_map(|it| it.history));
+            let is_decided = (histories.len() == 2 || meeting.current > REDIAL)
+                && processes.any(|it| it.host.is_withdrawn());
+            if meeting.due.is_none() && (is_decided || meeting.total + REDIAL >= GRACE) {
                 meeting.due = Some(self.fleet.now);
                 self.fleet.trace.count("splits judged");
             }

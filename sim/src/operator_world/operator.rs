@@ -66,10 +66,7 @@ impl OperatorWorld {
         if self.deployment.grows_from_one {
             actions.extend([Action::ResetFirst; 2]);
         }
-        // Members that join are refused at first, and each action is a fault of its own.
-        self.fleet.is_disturbed |= self.deployment.grows_from_one;
         self.deploy().await?;
-        self.fleet.is_disturbed = true;
         // Otherwise too few restores and upgrades would meet each fault.
         let mut first =
             self.deployment.begins_with_previous_version.then_some(Action::ChangeVersion);
@@ -160,7 +157,6 @@ impl OperatorWorld {
         let late = others.remove(0);
         others.iter().for_each(|at| self.enable(*at, SECOND));
         self.wait_until(15 * SECOND, |world| world.ledger.writes_held(others[0]) > 2).await?;
-        self.fleet.is_disturbed = true;
         self.services[late].listing = Listing::Members;
         self.enable(late, 0);
         self.wait_until(5 * SECOND, |world| {

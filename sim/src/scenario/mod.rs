@@ -64,7 +64,7 @@ impl Scenario {
         let mut trace = Trace::new(false);
         trace.story = Some(Story::default());
         let mut world = OperatorWorld::new(swarm, Deployment::default(), trace, Chance::new(seed));
-        (world.follows_writes, world.fleet.is_disturbed) = (false, true);
+        world.follows_writes = false;
         let runtime = Runtime::with_seed_and_config(seed, madsim::Config::default());
         runtime.block_on(async { world.create_nodes() });
         Self { world, runtime }

@@ -8,7 +8,6 @@ use quorra_core::raft::Term;
 
 use super::Scenario;
 use crate::fleet::waiting::Waiting;
-use crate::fleet::warnings::Cause;
 use crate::operator_world::intent::{Command, Naming};
 use crate::operator_world::settings::Listing;
 
@@ -48,10 +47,7 @@ impl Scenario {
             Flag::OtherToken => service.is_neighbor = true,
             Flag::Existing => service.listing = Listing::Members,
             Flag::LeaderPriority(priority) => flags.leader_priority = priority,
-            Flag::Version(level) => {
-                flags.version = Some(level);
-                self.world.fleet.causes.insert(Cause::OldVersions);
-            }
+            Flag::Version(level) => flags.version = Some(level),
         }
     }
 

@@ -25,6 +25,7 @@ use crate::check::{Rule, Verdict};
 use crate::clock::{Clock, Skew};
 use crate::coverage::Rare;
 use crate::disk::{Crash, Disk};
+use crate::disturbances::{self, Cause, Causes, Disturbances};
 use crate::faults::{Fault, Swarm};
 use crate::member::Standing;
 use crate::network::Network;
@@ -100,6 +101,11 @@ impl Shared {
         self.seen.get(&seat).map(|seen| seen.activity).unwrap_or_default()
     }
 
+    /// When the disk of this seat completes the work that it has begun.
+    pub(crate) fn disk_busy_until(&self, seat: usize) -> u64 {
+        self.activity(seat).busy_until
+    }
+
     /// Whether the newest process in this seat has installed a snapshot. It cannot know the results of
     /// the writes in that, so their calls wait for their timeout.
     pub(crate) fn has_installed(&self, seat: usize) -> bool {
@@ -127,6 +133,7 @@ pub(crate) struct Stage<'a> {
     pub(crate) skew: &'a mut Skew,
     pub(crate) versions: &'a mut Versions,
     pub(crate) shared: &'a mut Shared,
+    pub(crate) disturbances: &'a mut Disturbances,
 }
 
 /// One member's machine.
@@ -172,6 +179,7 @@ macro_rules! borrow_parts {
             skew: &mut $world.skew,
             versions: &mut $world.versions,
             shared: &mut $world.shared,
+            disturbances: &mut $world.disturbances,
         };
         let seat = $crate::world::Seat {
             id: member.identity.id,
@@ -191,6 +199,9 @@ pub(crate) use borrow_parts;
 
 /// What this module needs from a world.
 pub(crate) trait World {
+    /// How long members may take to notice a dead connection and replace it, in nanoseconds.
+    const RECONNECTION: u64;
+
     /// Borrows the world and one member.
     fn at(&mut self, seat: usize) -> (Stage<'_>, Seat<'_>);
 
@@ -220,6 +231,21 @@ pub(crate) trait World {
 
     /// The member's directory was lost or replaced: the world drops what it remembers of it.
     fn forget(&mut self, seat: usize);
+
+    /// Adds the present disturbances of a member that only this world knows.
+    fn add_causes(&self, seat: usize, causes: &mut Causes);
+
+    /// Records that something disturbs this member now.
+    fn disturb(&mut self, cause: Cause, seat: usize) {
+        let stage = self.stage();
+        stage.disturbances.note(stage.now, cause, seat);
+    }
+
+    /// Begins or ends a disturbance that lasts.
+    fn set_disturbed(&mut self, cause: Cause, seat: usize, is_on: bool) {
+        let stage = self.stage();
+        stage.disturbances.set(stage.now, cause, seat, is_on);
+    }
 
     /// Asks a member to finalize the upgrade, unless the world's own clients do. Returns whether it has.
     fn finalize_upgrade(&mut self, _seat: usize) -> bool {
@@ -271,6 +297,9 @@ pub(crate) trait World {
 
 /// Handles a planned event.
 pub(crate) fn happen(world: &mut impl World, event: Planned) -> Verdict {
+    if !matches!(event, Planned::LaneDone(..)) {
+        disturbances::survey(world);
+    }
     match event {
         Planned::LaneDone(seat, incarnation, lane) => {
             disks::on_lane_done(world, seat, incarnation, lane)?;

@@ -8,6 +8,7 @@ use crate::check::Verdict;
 use crate::coverage::Rare;
 use crate::describe::Time;
 use crate::disk::{Condition, Crash, Disk};
+use crate::disturbances::{self, Cause};
 use crate::faults::Fault;
 use crate::member::Standing;
 use crate::network::PARTITIONS;
@@ -33,6 +34,7 @@ pub(crate) fn begin(world: &mut impl World) {
 
 /// Ends all faults that last.
 pub(crate) fn end(world: &mut impl World) {
+    disturbances::survey(world);
     let stage = world.stage();
     stage.trace.record(stage.now, &Step::Phase("the faults end"));
     stage.network.calm();
@@ -76,6 +78,7 @@ pub(crate) fn strike_any(world: &mut impl World, fault: Fault) {
     if strike(world, fault, victim, &running) {
         world.stage().trace.strike(fault);
     }
+    disturbances::survey(world);
 }
 
 /// Returns whether it had an effect. Faults that take effect later are counted then.
@@ -249,6 +252,7 @@ pub(crate) fn put_back(world: &mut impl World, seat: usize, fault: Fault, copy: 
     stage.consensus.forgets(member.id);
     stage.trace.record(stage.now, &Step::Struck(fault));
     world.note_fault(seat, || format!("the directory of m{seat} is replaced by an older copy"));
+    world.disturb(Cause::Damage, seat);
     world.forget(seat);
     world.start(seat)
 }

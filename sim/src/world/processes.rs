@@ -8,11 +8,17 @@ use super::{Planned, Signal, Step, World, applied, disks, moments};
 use crate::check::{Rule, Verdict, Violation, derived, salvage};
 use crate::coverage::Rare;
 use crate::disk::{Crash, Disk};
+use crate::disturbances::{self, Cause, Need, Scope};
 use crate::faults::Fault;
+use crate::fleet::SECOND;
 use crate::member::{self, Standing, StartError};
 
 /// What a membership change is synced within, in nanoseconds.
 const CHANGE_TIME: u64 = 100_000_000;
+
+/// A member that has lost data can contradict itself, or send a damaged snapshot, until all peers have noticed.
+const LOST_DATA: Need<'_> =
+    Need { rule: Rule::Protocol, causes: &[(Scope::Any, &[Cause::Damage])], delay: 30 * SECOND };
 
 /// What a process showed after its last turn.
 #[derive(Debug, Default)]
@@ -24,6 +30,8 @@ pub(super) struct Seen {
     members: (usize, usize),
     /// It has loaded a snapshot, which was not compared with a replay of the log yet.
     has_loaded: bool,
+    /// The same, but the log is not known from its first entry on, so a peer's state has to serve.
+    awaits_peer: bool,
     pub(super) activity: Activity,
     pub(super) is_stopping: bool,
     pub(super) has_installed: bool,
@@ -109,10 +117,30 @@ pub(crate) fn crashed(world: &mut impl World, seat: usize, how: Crash) {
         timeline.crashed(stage.now, seat, how);
     }
     stage.consensus.ended(member.id);
+    if stage.shared.seen.get_mut(&seat).is_some_and(|it| std::mem::take(&mut it.awaits_peer)) {
+        Rule::Checkpoint.excuse();
+    }
+    world.disturb(Cause::Down, seat);
+    disturbances::survey(world);
 }
 
 /// Compares what a member shows with its disk, and with what any member has ever shown.
 pub(crate) fn observe(world: &mut impl World, seat: usize) -> Verdict {
+    check_view(world, seat)?;
+    let (stage, member) = world.at(seat);
+    let Some(replica) = member.replica else { return Ok(()) };
+    let view = member::view(replica, Some(applied(replica)));
+    let newest = member.history.and_then(|it| stage.shared.applied.get(&it));
+    let is_furthest = newest.is_none_or(|it| *it <= view.applied_index);
+    if stage.shared.seen.get(&seat).is_some_and(|it| it.awaits_peer)
+        && derived::check_against_peer(world, seat)?
+    {
+        world.at(seat).0.shared.seen.entry(seat).or_default().awaits_peer = false;
+    }
+    disturbances::after_turn(world, seat, view, is_furthest)
+}
+
+fn check_view(world: &mut impl World, seat: usize) -> Verdict {
     let leader = world.leader().map(|it| (it, world.at(it).1.history));
     let (stage, member) = world.at(seat);
     let Some(replica) = member.replica else { return Ok(()) };
@@ -153,7 +181,11 @@ pub(crate) fn observe(world: &mut impl World, seat: usize) -> Verdict {
     stage.consensus.names(member.id, view.applied_index, replica.membership())?;
     derived::check_configuration(replica)?;
     if std::mem::take(&mut seen.has_loaded) {
-        derived::check_state(replica, stage.consensus.ledger())?;
+        if derived::is_replayable(stage.consensus.ledger(), compared) {
+            derived::check_state(replica, stage.consensus.ledger())?;
+        } else if std::mem::replace(&mut seen.awaits_peer, true) {
+            Rule::Checkpoint.excuse();
+        }
     }
     let members = (raft.configuration().voters.len(), raft.configuration().learners.len());
     if std::mem::replace(&mut seen.members, members) != members
@@ -169,6 +201,7 @@ pub(crate) fn observe(world: &mut impl World, seat: usize) -> Verdict {
 pub(crate) fn on_notice(world: &mut impl World, seat: usize, notice: Notice) -> Verdict {
     let (stage, member) = world.at(seat);
     stage.trace.record(stage.now, &Step::Notice { seat, notice });
+    let now = stage.now;
     match notice {
         Notice::TimeForgotten => stage.skew.counts(stage.now),
         Notice::SteppedDown { .. } => stage.trace.sometimes(Rare::SteppedDown),
@@ -192,18 +225,14 @@ pub(crate) fn on_notice(world: &mut impl World, seat: usize, notice: Notice) -> 
             stage.trace.sometimes(Rare::SnapshotRejected);
             let has_cause = member.disk.has_suffered()
                 || member.disk.has_failed()
-                || stage.swarm.draws(Fault::BitRot);
+                || disturbances::has_cause(world, (seat, now), &LOST_DATA);
             Rule::Checkpoint.require(has_cause, || {
                 format!("m{seat} cannot read its own {file:?} on an intact disk: {reason}")
             })?;
         }
+        Notice::Misbehaved { .. } if member.history.is_none() => Rule::Protocol.excuse(),
         Notice::Misbehaved { peer, reason } => {
-            // Only a member that has lost what it had promised can contradict itself.
-            use Fault::{BitRot, EmptiedDirectory, RepairCrash, RolledBackDirectory};
-            let losses = [BitRot, RepairCrash, RolledBackDirectory, EmptiedDirectory];
-            let is_excused =
-                losses.into_iter().any(|it| stage.swarm.draws(it)) || member.history.is_none();
-            Rule::Protocol.require_unless(is_excused, false, || {
+            disturbances::explain(world, (seat, now), &LOST_DATA, || {
                 format!("m{seat} reports that {peer} has broken the peer protocol: {reason}")
             })?;
         }
@@ -215,6 +244,7 @@ pub(crate) fn on_notice(world: &mut impl World, seat: usize, notice: Notice) -> 
 /// Sends SIGTERM. The cluster does not count as recovered until the process has exited.
 pub(crate) fn ask_to_stop(world: &mut impl World, seat: usize) {
     world.stage().shared.seen.entry(seat).or_default().is_stopping = true;
+    world.disturb(Cause::Down, seat);
     world.signal(seat, Signal::Stop);
 }
 
@@ -256,9 +286,14 @@ pub(crate) fn on_stop(world: &mut impl World, seat: usize, reason: StopReason) -
     Ok(())
 }
 
-/// Compares the state of every running member with a replay of the log.
+/// Compares the state of every running member with a replay of the log, or else with a peer's.
 pub(crate) fn check_states(world: &mut impl World) -> Verdict {
     world.running().into_iter().try_for_each(|seat| {
+        let (stage, member) = world.at(seat);
+        let is_known = |it| derived::is_replayable(stage.consensus.ledger(), applied(it));
+        if !member.replica.is_some_and(is_known) && derived::check_against_peer(world, seat)? {
+            return Ok(());
+        }
         let (stage, member) = world.at(seat);
         member.replica.map_or(Ok(()), |it| derived::check_state(it, stage.consensus.ledger()))
     })

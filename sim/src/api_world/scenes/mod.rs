@@ -22,10 +22,12 @@ use super::call::{Call, Request};
 use super::session::Session;
 use super::v3;
 use crate::check::Verdict;
+use crate::disturbances::Cause;
 use crate::faults::Part;
 use crate::http::habits::Habits;
 use crate::http::protocol::Talk;
 use crate::http::talk::Token;
+use crate::world::World;
 
 /// Its name, how often in 1,000 it is drawn, and whether authentication may stay enabled.
 type Scene<'a> = (&'static str, u64, bool, fn(&mut Session<'a>) -> Verdict);
@@ -64,8 +66,10 @@ impl<'a> Session<'a> {
                 self.server.fleet.trace.count(name);
                 self.reset(keeps_users)?;
                 self.world.checker.finished = Some(BTreeMap::new());
+                self.server.fleet.set_disturbed(Cause::Overload, 0, true);
                 play(self)?;
                 self.settle()?;
+                self.server.fleet.set_disturbed(Cause::Overload, 0, false);
                 (self.world.checker.finished, self.world.checker.is_overloaded) = (None, false);
                 self.world.checker.is_scripted = false;
             }

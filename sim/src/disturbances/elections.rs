@@ -1,0 +1,80 @@
+//! Each election after the first needs a cause.
+//!
+//! An election lasts from the first candidate until there is a leader again, however many terms that takes.
+
+use quorra_core::raft::Term;
+use quorra_core::replica::LeaderReason;
+
+use super::{Cause, DELAYS, Need, Scope, has_cause, survey};
+use crate::check::view::View;
+use crate::check::{Rule, Verdict};
+use crate::world::World;
+
+/// Trouble at a minority of the other followers is no reason to campaign.
+const CAMPAIGN: Need<'_> = Need {
+    rule: Rule::Quiet,
+    causes: &[
+        (Scope::Service, DELAYS),
+        (Scope::Any, &[Cause::Membership, Cause::Transfer]),
+        (Scope::Own, &[Cause::Priority]),
+    ],
+    delay: 0,
+};
+
+/// A leader transfers leadership to a voter that reaches more members, or seems much closer to them.
+const PLACEMENT: Need<'_> =
+    Need { causes: &[(Scope::Listed, DELAYS), (Scope::Own, &[Cause::Drift])], ..CAMPAIGN };
+
+/// The elections of one history.
+#[derive(Debug, Default)]
+pub(super) struct Elections {
+    term: Term,
+    /// The newest leader. It may have failed since.
+    pub(super) leader: Option<usize>,
+    pub(super) is_open: bool,
+    /// When the open election began, and at which candidate, if no cause is known for it.
+    unexplained: Option<(u64, usize)>,
+    /// Its first term, if [`PLACEMENT`] was met at that time.
+    placement_term: Option<Term>,
+}
+
+pub(super) fn observe(world: &mut impl World, seat: usize, view: View) -> Verdict {
+    let (stage, member) = world.at(seat);
+    let (Some(history), Some(replica)) = (member.history, member.replica) else { return Ok(()) };
+    let (now, reason) = (stage.now, replica.leader_reason());
+    let known = stage.disturbances.elections.entry(history).or_default();
+    let begins = view.term > known.term && !known.is_open && known.leader.is_some();
+    known.term = known.term.max(view.term);
+    let wins = view.leads && view.term == known.term;
+    if wins && known.leader.is_none() {
+        known.leader = Some(seat);
+    }
+    let ends = wins && (begins || known.is_open);
+    if begins {
+        let [is_explained, may_be_placement] =
+            [CAMPAIGN, PLACEMENT].map(|need| has_cause(world, (seat, now), &need));
+        let known = world.stage().disturbances.elections.entry(history).or_default();
+        (known.is_open, known.placement_term) = (true, may_be_placement.then_some(view.term));
+        known.unexplained = (!is_explained).then_some((now, seat));
+    }
+    if !ends {
+        return Ok(());
+    }
+    survey(world);
+    let known = world.stage().disturbances.elections.entry(history).or_default();
+    let old = known.leader.replace(seat).unwrap_or(seat);
+    known.is_open = false;
+    // If a transfer fails, the winner of a later term does not know its reason.
+    let is_placement = known.placement_term.is_some_and(|first| {
+        first < view.term || matches!(reason, LeaderReason::Reach | LeaderReason::Distance)
+    });
+    let unexplained = known.unexplained.take().filter(|_| !is_placement);
+    let (began, candidate) = unexplained.unwrap_or((now, seat));
+    Rule::Quiet.require_at(began, unexplained.is_none(), || {
+        format!(
+            "m{candidate} begins an election, although nothing has disturbed it, its leader m{old} or a \
+             quorum. Then m{seat} leads because {}",
+            reason.describe()
+        )
+    })
+}
