@@ -24,6 +24,7 @@ mod file;
 mod harm;
 pub(crate) mod records;
 mod set_aside;
+pub(crate) mod space;
 #[cfg(test)]
 mod tests;
 
@@ -46,7 +47,7 @@ pub use harm::Damage;
 pub struct Condition {
     /// The shortest and the longest time that a batch takes.
     pub latency: (Duration, Duration),
-    /// Nothing can grow.
+    /// Another process has taken the free space.
     pub full: bool,
     /// The next batch fails, and what reached the platter is unknown.
     pub failing: bool,
@@ -146,6 +147,7 @@ pub struct Disk {
     pub has_run: bool,
     /// Whether the member runs with a continuous backup, so that its starts read the whole WAL.
     pub(crate) is_backed_up: bool,
+    pub(crate) space: space::Space,
     files: BTreeMap<File, Slot>,
     /// The small files of the start procedure, which only the fleet has.
     pub(crate) record_files: BTreeMap<RecordFile, Bytes>,
@@ -189,6 +191,7 @@ impl Disk {
             condition,
             has_run: false,
             is_backed_up: false,
+            space: space::Space::default(),
             files,
             record_files: BTreeMap::new(),
             moved_aside: None,
@@ -257,7 +260,8 @@ impl Disk {
         let mut touched = Vec::new();
         for (ticket, ops) in batches {
             for op in ops {
-                if self.condition.full && self.grows(&op) || !self.is_possible(&op) {
+                if !self.can_perform(&op) {
+                    self.run_out_of_space(op);
                     return Completion { ticket: ticket.0, failure: Some(Failure::Full) };
                 }
                 touched.extend(self.perform(op));
@@ -265,17 +269,6 @@ impl Disk {
         }
         touched.into_iter().for_each(|file| self.sync(file));
         Completion { ticket: newest, failure: None }
-    }
-
-    fn grows(&mut self, op: &DiskOp) -> bool {
-        let end = match op {
-            DiskOp::Create(_) | DiskOp::Room(_) => return true,
-            DiskOp::Write { file, offset, bytes } => (*file, offset + bytes.len() as u64),
-            DiskOp::Zero { file, offset, length } => (*file, offset + length),
-            DiskOp::Publish(_) | DiskOp::Remove(_) | DiskOp::SetAside(_) => return false,
-        };
-        let slot = self.files.entry(end.0).or_default();
-        slot.current().is_none_or(|image| image.length() < end.1)
     }
 
     /// Whether the operation's file exists; it does not if there was no space to create it.
@@ -374,12 +367,9 @@ impl Disk {
         let ops: Vec<&DiskOp> = batches.iter().flat_map(|(_, ops)| ops).collect();
         let done = self.chance.index(ops.len() + 1);
         for (position, op) in ops[..done].iter().enumerate() {
-            if self.condition.full && self.grows(op) || !self.is_possible(op) {
-                // What follows a rename may rely on it, so a start gives up at its first failure.
-                if ops.contains(&&DiskOp::Remove(File::Repair)) {
-                    return;
-                }
-                continue;
+            if !self.can_perform(op) {
+                // The rest of a batch may rely on it, and is left out.
+                return;
             }
             let renames =
                 matches!(op, DiskOp::Publish(_) | DiskOp::Remove(_) | DiskOp::SetAside(_));
@@ -504,11 +494,6 @@ impl Disk {
     #[must_use]
     pub fn most_found(&self) -> u64 {
         self.most_found
-    }
-
-    /// False if the disk is full, and one of the operations needs space.
-    pub(crate) fn has_room_for(&mut self, ops: &[DiskOp]) -> bool {
-        !(self.condition.full && ops.iter().any(|op| self.grows(op)))
     }
 
     /// What a starting process writes, and syncs. False if that fails, or is interrupted.

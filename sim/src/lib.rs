@@ -60,6 +60,8 @@ pub mod runner;
 #[cfg(madsim)]
 pub mod scenario;
 pub mod shrink;
+#[cfg(madsim)]
+mod small_disks;
 pub mod story;
 #[cfg(madsim)]
 mod tasks;

@@ -13,6 +13,7 @@ use crate::memory_workload::MemoryWorkload;
 use crate::operator_world::OperatorWorld;
 use crate::options::{Options, World};
 use crate::requests_world::RequestsWorld;
+use crate::small_disks::SmallDisks;
 use crate::story::Kind;
 use crate::trace::Trace;
 
@@ -23,6 +24,9 @@ const ROTATION: [World; 11] = {
     [Host, Operator, Api, Host, Import, Api, Host, Operator, Api, Host, Requests]
 };
 
+/// One seed in so many fills small disks instead. This number is prime too.
+const SMALL_DISKS_INTERVAL: u64 = 37;
+
 /// The main workload of a run, with its fleet.
 pub(crate) enum Preset {
     Host(Box<HostWorld>),
@@ -30,6 +34,7 @@ pub(crate) enum Preset {
     Import(Box<ImportWorld>),
     Api(Box<ApiWorld>),
     Requests(Box<RequestsWorld>),
+    SmallDisks(Box<SmallDisks>),
     Memory(Box<MemoryWorkload>),
 }
 
@@ -38,7 +43,11 @@ impl Preset {
         let (combines, case, mut chance) =
             (world == World::Fleet, &options.case, Chance::new(seed).fork());
         let main = if combines { ROTATION[(seed % ROTATION.len() as u64) as usize] } else { world };
+        let fills_disks = (combines || main == World::Requests)
+            && seed % SMALL_DISKS_INTERVAL == SMALL_DISKS_INTERVAL - 1;
+        let main = if fills_disks { World::Requests } else { main };
         let mut preset = match main {
+            _ if fills_disks => Self::SmallDisks(SmallDisks::of_case(seed, case, trace).into()),
             World::Host => Self::Host(HostWorld::of_case(seed, options.plant, case, trace).into()),
             World::Operator => Self::Operator(OperatorWorld::of_case(seed, case, trace).into()),
             World::Import => Self::Import(ImportWorld::of_case(seed, case, trace).into()),
@@ -81,6 +90,7 @@ impl Preset {
             Self::Api(it) => &mut it.server.fleet,
             Self::Memory(it) => &mut it.fleet,
             Self::Requests(it) => &mut it.fleet,
+            Self::SmallDisks(it) => &mut it.fleet,
         }
     }
 
@@ -93,6 +103,7 @@ impl Preset {
             Self::Api(it) => it.run(),
             Self::Memory(it) => it.run(),
             Self::Requests(it) => it.run().await,
+            Self::SmallDisks(it) => it.run().await,
         }
     }
 
@@ -105,6 +116,7 @@ impl Preset {
             Self::Api(it) => (it.server.fleet, Vec::new()),
             Self::Memory(it) => (it.fleet, Vec::new()),
             Self::Requests(it) => (it.fleet, Vec::new()),
+            Self::SmallDisks(it) => (it.fleet, Vec::new()),
         }
     }
 }

@@ -142,7 +142,7 @@ impl Rule {
             Self::LeaderRests => "On a steady network, the leadership comes to rest.",
             Self::Diagnosis => "A cluster is reported as healthy if, and only if, it works.",
             Self::Cleanup => {
-                "What a member has admitted, it can snapshot, restart with and clean up in its container."
+                "What a member has admitted, it can snapshot, restart with and clean up within its memory and disk."
             }
             Self::OneLeader => "A term has at most one leader.",
             Self::Forward => "A member's term, commit index and applied index never decrease.",
@@ -188,7 +188,9 @@ impl Rule {
                 "A watch delivers every event of its keys once, in order, by whole revisions."
             }
             Self::Permission => "A client reads, watches and changes only what its roles allow.",
-            Self::Limit => "A member at its quota or memory limit rejects writes that add data.",
+            Self::Limit => {
+                "A member at its quota, disk or memory limit rejects writes that add data."
+            }
             Self::Refusal => "A request is rejected only for a reason that holds.",
             Self::Answered => "Without faults, every call is answered and every stream advances.",
             Self::StableLeader => {

@@ -52,7 +52,7 @@ impl Disk {
             return Err(StartError::Disk);
         }
         self.count_writes(1);
-        if needs_space && self.condition.full {
+        if needs_space && self.free_bytes() < SECTOR_BYTES as u64 {
             return Err(StartError::Disk);
         }
         self.has_failed |= self.condition.failing;

@@ -154,6 +154,11 @@ impl Disk {
         self.lacks_log || images.any(Image::is_rotten)
     }
 
+    /// Whether it holds a checkpoint of which a write was lost or misdirected.
+    pub(crate) fn has_miswritten_checkpoint(&self) -> bool {
+        self.miswritten.iter().any(|file| self.has(*file))
+    }
+
     /// Whether it ever went bad: its member may have lost what it had acknowledged.
     #[must_use]
     pub fn has_suffered(&self) -> bool {

@@ -31,6 +31,10 @@ impl SetAside {
         }
     }
 
+    pub(super) fn images(&self) -> impl Iterator<Item = &Image> {
+        self.states.values().chain([&self.partial]).flat_map(Files::values)
+    }
+
     fn close(&mut self) {
         if !self.partial.is_empty() {
             let number = self.states.keys().next_back().map_or(1, |highest| highest + 1);
@@ -40,7 +44,7 @@ impl SetAside {
 }
 
 impl Disk {
-    fn has(&self, file: File) -> bool {
+    pub(super) fn has(&self, file: File) -> bool {
         self.files.get(&file).is_some_and(|slot| slot.published.is_some())
     }
 
@@ -93,10 +97,10 @@ impl Disk {
         Some(salvage_files([(&File::Outvoted(number), image)].into_iter()))
     }
 
-    /// An operator deletes the oldest state if there is no room for another.
+    /// An operator deletes the oldest states until there is room for another.
     pub(crate) fn make_room_for_repair(&mut self) {
-        if self.set_aside.states.len() >= SET_ASIDE_STATES_MAX {
-            self.set_aside.states.pop_first();
+        while self.all_set_aside_numbers().len() >= SET_ASIDE_STATES_MAX {
+            self.delete_oldest_set_aside();
         }
     }
 

@@ -83,6 +83,19 @@ fn a_full_disk_refuses_growth_only() {
     assert_eq!(run(&mut disk, 5, vec![write(0, b"x")]).failure, None);
 }
 
+#[test]
+fn writes_use_free_space_and_a_deletion_returns_it() {
+    let mut disk = disk(1);
+    disk.space.size = 8;
+    run(&mut disk, 1, vec![DiskOp::Create(FILE), write(0, b"12345"), DiskOp::Publish(FILE)]);
+    assert_eq!(run(&mut disk, 2, vec![DiskOp::Room(3)]).failure, None);
+    assert_eq!(run(&mut disk, 3, vec![DiskOp::Room(4)]).failure, Some(Failure::Full));
+    assert_eq!(run(&mut disk, 4, vec![write(5, b"6789")]).failure, Some(Failure::Full));
+    assert_eq!(content(&disk), "12345678");
+    run(&mut disk, 5, vec![DiskOp::Remove(FILE)]);
+    assert_eq!(disk.free_bytes(), 8);
+}
+
 /// A crash between a rename, or a removal, and the sync of its directory.
 #[test]
 fn a_name_is_in_doubt_until_its_directory_is_synced() {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorra_core::disk::Lane;
 
 use super::{Scenario, WriteFault};
+use crate::disk::space::Shortage;
 use crate::disk::{Condition, Crash};
 use crate::faults::Fault;
 use crate::operator_world::MACHINES;
@@ -102,6 +103,11 @@ impl Scenario {
     /// No file can be created or grow.
     pub fn fill_disk(&mut self, at: usize) {
         self.harm_disk(at, Fault::FullDisk);
+    }
+
+    /// From now on, [`Self::fill_disk`] also fails overwrites of the WAL and the `mark` file, as on btrfs.
+    pub fn use_copy_on_write(&mut self, at: usize) {
+        self.world.fleet.machines[at].disk.space.shortage = Shortage::CopyOnWrite;
     }
 
     /// Lets a fault strike after so many more writes of a start or of its small files.

@@ -101,7 +101,9 @@ pub(super) fn on_lane_done(
         world.at(seat).0.shared.durability.check_recovered(&recovered)?;
         let (stage, member) = world.at(seat);
         // A first start makes up one entry for each founder, or two after a restore.
-        if recovered.raft().last().index.0 > stage.founders.len().max(2) as u64 {
+        let has_entries = recovered.raft().last().index.0 > stage.founders.len().max(2) as u64;
+        // A salvage cannot know that a damaged snapshot was never installed, so it distrusts the WAL's end.
+        if has_entries && !member.disk.has_miswritten_checkpoint() {
             salvage::check_complete(seat, member.disk, &recovered)?;
         }
     }

@@ -178,6 +178,9 @@ fn slow_down(world: &mut impl World, victim: usize) {
 fn harm_disk(world: &mut impl World, fault: Fault, victim: usize) {
     let (stage, member) = world.at(victim);
     member.disk.harm(fault, stage.chance);
+    if fault == Fault::FullDisk {
+        member.disk.draw_shortage();
+    }
     let end = Time(world.after_a_while(Planned::DiskWell(victim)));
     world.note_fault(victim, || match fault {
         Fault::SlowDisk => format!("the disk of m{victim} is slow until {end}"),
