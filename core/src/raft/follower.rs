@@ -180,6 +180,7 @@ impl Follower {
             && index <= leader_commit
             && state.configuration.contains(leader)
         {
+            state.is_overruled = true;
             out.notices.push(Notice::Overruled { leader, index });
             return Ok(());
         }

@@ -57,6 +57,8 @@ pub(super) struct Common {
     pub(super) leapt_at: Option<Instant>,
     /// See [`Raft::campaign_only_after`](super::Raft::campaign_only_after).
     pub(super) campaigns_after: Option<Term>,
+    /// A leader has committed another entry than this member, which exits once it has recorded that.
+    pub(super) is_overruled: bool,
     /// This member was removed from the cluster.
     pub(super) is_removed: bool,
     /// The last term in which this member has heard a leader. Zero once it has withdrawn a pre-vote.
@@ -96,6 +98,7 @@ impl Common {
             is_loading: false,
             leapt_at: None,
             campaigns_after: None,
+            is_overruled: false,
             is_removed: false,
             followed_in: Term(0),
             intact_peers: BTreeSet::new(),
@@ -154,6 +157,7 @@ impl Common {
             && !waits
             && !is_early
             && !self.is_loading
+            && !self.is_overruled
     }
 
     /// Sends a leader's message without waiting for the WAL. The term must already be durable.

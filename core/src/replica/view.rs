@@ -216,7 +216,7 @@ impl Replica {
     /// loaded.
     #[must_use]
     pub fn is_fenced(&self) -> bool {
-        self.raft.fenced_at().is_some() || self.is_loading_snapshot()
+        self.raft.fenced_at().is_some() || self.is_loading_snapshot() || self.storage.is_overruled()
     }
 
     /// Whether the old state is freed, and the keys of a received snapshot are not loaded yet.

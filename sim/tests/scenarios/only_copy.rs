@@ -1,6 +1,7 @@
 //! A quorum starts from older copies of its data directories, and the third member has the newer writes.
 
 use quorra_core::format::Level;
+use quorra_core::replica::Replica;
 use quorra_core::store::State;
 use quorra_net::proto::{CompactionRequest, LeaseGrantRequest};
 use quorra_sim::scenario::{Flag, Scenario};
@@ -50,6 +51,33 @@ fn a_snapshot_of_format_level_3_does_not_replace_the_only_copy_of_a_lease() {
         s.call::<()>(2, "etcdserverpb.Lease/LeaseGrant", &grant).expect("it is granted");
     });
     assert_eq!(kept.v3().leases_len(), 1);
+}
+
+/// Without a record of the conflict, m2 would make only a precautionary copy, which later ones replace.
+#[test]
+fn a_member_with_the_only_copy_exits_only_after_it_has_recorded_that() {
+    let mut s = started(Level::Three);
+    s.wait(seconds(2));
+    let copies = [s.copy_directory(0), s.copy_directory(1)];
+    s.put(2, "key", "value");
+    s.wait(seconds(2));
+    s.kill(2);
+    copies.into_iter().for_each(|copy| s.revert(copy));
+    (0..2).for_each(|at| s.restart(at));
+    s.put(0, "key", "other");
+    s.isolate(2);
+    s.restart(2);
+    s.wait(seconds(2));
+    // The write of the new term must not fail first.
+    s.hang_wal(2);
+    s.use_copy_on_write(2);
+    s.fill_disk(2);
+    s.heal();
+    s.wait(seconds(10));
+    assert!(s.replica(2).is_some_and(Replica::is_fenced), "m2 waits for disk space");
+    s.expect_unavailable(2);
+    s.heal_disk(2);
+    s.until("m2 exits", |s| s.replica(2).is_none());
 }
 
 /// Whether m2 sets its state aside when it needs a snapshot at format level 3, and no voter has restarted.

@@ -20,7 +20,8 @@ impl Replica {
     /// older than this member's joining or than what it served before its restart.
     #[must_use]
     pub fn has_caught_up(&self) -> bool {
-        self.raft.fenced_at().is_none() && self.machine.has_applied_enough() && self.has_joined()
+        let is_wrong = self.raft.fenced_at().is_some() || self.storage.is_overruled();
+        !is_wrong && self.machine.has_applied_enough() && self.has_joined()
     }
 
     pub(crate) fn on_behalf(

@@ -267,6 +267,8 @@ pub(crate) struct Notes {
     details: Details,
     pub(super) tenure: Option<Tenure>,
     only_copy: Option<Index>,
+    /// The value of `only_copy` in the newest durable note.
+    durable_only_copy: Option<Index>,
     set_aside: Option<SavedState>,
     precautions: Precautions,
     is_there: bool,
@@ -284,6 +286,7 @@ impl Notes {
             newest: Remembered { member: Some(identity.member), ..found.unwrap_or_default() },
             details: Details { cluster: identity.cluster, ..Details::default() },
             only_copy: found.and_then(|note| note.only_copy),
+            durable_only_copy: found.and_then(|note| note.only_copy),
             set_aside: found.and_then(|note| note.set_aside),
             precautions: found.unwrap_or_default().precautions,
             is_there: found.is_some(),
@@ -325,9 +328,9 @@ impl Notes {
         }
     }
 
-    /// Whether the write of a note with the current `only_copy` value has completed.
+    /// Whether a note with the current `only_copy` value is durable.
     pub(crate) fn has_written_only_copy(&self) -> bool {
-        !self.is_under_way && self.newest.only_copy == self.only_copy
+        !self.is_under_way && self.durable_only_copy == self.only_copy
     }
 
     /// See [`Details::is_dispensable`].
@@ -388,6 +391,7 @@ impl Notes {
     /// The note is durable. Returns true if the WAL has waited for it.
     pub(crate) fn written(&mut self) -> bool {
         (self.is_there, self.is_under_way) = (true, false);
+        self.durable_only_copy = self.newest.only_copy;
         let is_noted = self.newest.details.is_some_and(|it| it.prepared == self.details.prepared);
         is_noted && core::mem::take(&mut self.is_awaited)
     }

@@ -83,6 +83,11 @@ impl Storage {
         self.overruled_at.get_or_insert(index);
     }
 
+    /// Whether there is such a conflict. A full disk can delay its record, and thus the exit, for any time.
+    pub(in crate::replica) fn is_overruled(&self) -> bool {
+        self.overruled_at.is_some()
+    }
+
     /// The index of the conflict, once it is recorded on disk and the member may exit.
     pub(in crate::replica) fn overruled(&self) -> Option<Index> {
         self.overruled_at.filter(|_| self.notes.has_written_only_copy() || !self.has_log())
