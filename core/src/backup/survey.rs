@@ -42,6 +42,8 @@ pub(crate) struct Candidate {
     pub(crate) tip: Option<(Point, Piece)>,
     /// The key that it was last encrypted with.
     pub(crate) key: Option<KeyId>,
+    /// Its newest full backup may have an earlier key, because a leader has stopped during a rotation.
+    pub(crate) may_lack_full_with_key: bool,
     /// The times of the last heartbeat before its last term, of the start of that term, and of its end.
     times: Option<[WallTime; 3]>,
 }
@@ -126,6 +128,11 @@ fn candidate(
     let pieces = catalog.unmarked.iter().filter(|piece| piece.series == series);
     let end = pieces.chain(catalog.pieces_of(series).last()).map(|piece| piece.end).max();
     let tip = tip.map(|piece| piece.end).zip(catalog.fulls(series).next_back().copied());
+    // Retention keeps the first heartbeat that includes a full backup's last entry.
+    let may_lack_full_with_key = tip.is_some_and(|(_, full)| {
+        let mut heartbeats = group.series.iter().flat_map(|it| catalog.heartbeats(*it));
+        heartbeats.any(|it| it.applied >= full.end.index && it.key.is_some() && it.key != key)
+    });
     Ok(Candidate {
         series,
         label: group.label,
@@ -133,6 +140,7 @@ fn candidate(
         end,
         tip,
         key,
+        may_lack_full_with_key,
         times: last_times(catalog, group),
     })
 }

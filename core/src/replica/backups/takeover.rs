@@ -161,6 +161,7 @@ impl Takeover {
             tip,
             former: own.filter(|own| own.label == Some(label)).map(|own| own.series),
             needs_full: own.is_none_or(|own| own.key != keys.current)
+                || own.is_some_and(|own| own.may_lack_full_with_key)
                 || tip.is_none_or(|(_, full)| full.is_encrypted != keys.current.is_some()),
             has_vanished: own.is_none() && unused.is_some() && is_same_target,
         })
