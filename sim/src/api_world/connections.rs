@@ -17,6 +17,9 @@ pub(super) struct Connection {
     pub(super) talk: Talk,
     /// The client reads nothing before this time.
     pub(super) stalled_until: u64,
+    /// Unless this is set, a member that closes the connection breaks a rule.
+    pub(super) may_close: bool,
+    pub(super) is_closed: bool,
     wire: WireId,
 }
 
@@ -76,7 +79,18 @@ impl Server {
             }))
         });
         let wire = self.fleet.connect_directly(0, peer.address(), security);
-        self.connections.push(Connection { peer, talk, stalled_until: 0, wire });
+        self.connections.push(Connection {
+            peer,
+            talk,
+            stalled_until: 0,
+            may_close: false,
+            is_closed: false,
+            wire,
+        });
+    }
+
+    pub(super) fn disconnect_all(&mut self) {
+        self.connections.drain(..).for_each(|it| self.fleet.wires.close(it.wire, 0));
     }
 
     /// Whether neither the member nor a client has anything to do right now.
@@ -131,12 +145,13 @@ impl Server {
 
     fn receive(&mut self) -> Result<Vec<Heard>, Violation> {
         let mut heard = Vec::new();
-        for Connection { talk, wire, .. } in &mut self.connections {
+        for Connection { talk, wire, may_close, is_closed, .. } in &mut self.connections {
             match self.fleet.wires.read(*wire, 0, usize::MAX) {
                 Read::Bytes(bytes) => {
                     heard.extend(talk.hear_counting(&bytes, &mut self.fleet.trace.coverage)?);
                 }
                 Read::Nothing => {}
+                Read::End | Read::Broken if *may_close => *is_closed = true,
                 Read::End | Read::Broken => {
                     return Err(Rule::Answered.broken("m0 closes a connection"));
                 }

@@ -187,8 +187,14 @@ impl Generated {
             }
             return;
         }
-        let request =
-            Rc::new(draw(&mut self.generator, &states[states.len() - 1].0, !self.is_guest));
+        let store = &states[states.len() - 1].0;
+        // Only a member that lags can show whether a read is linearizable.
+        let lags = replica.state().revision() < store.revision();
+        let request = Rc::new(if lags && self.generator.chance.per_mille(500) {
+            draw_read(&mut self.generator, store)
+        } else {
+            draw(&mut self.generator, store, !self.is_guest)
+        });
         // A member may be in the middle of its newest entry.
         let oldest = match is_serializable(&request) {
             true => replica.status().applied_index.0.saturating_sub(1) as usize,
@@ -297,6 +303,13 @@ fn draw(generator: &mut Generator, store: &Store, compacts: bool) -> Request {
         9..14 => Request::Op(Op::Put(generator.message(store))),
         _ => Request::Op(Op::Range(generator.message(store))),
     }
+}
+
+fn draw_read(generator: &mut Generator, store: &Store) -> Request {
+    Request::Op(match generator.chance.index(4) {
+        0 => Op::Range(generator.message(store)),
+        _ => Op::Txn(generator.read_only_txn(store)),
+    })
 }
 
 /// Whether the member may respond from its own state.

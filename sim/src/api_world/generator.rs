@@ -1,12 +1,12 @@
-//! Fills any v3 request from its declaration. Each field is drawn without a look at the others.
+//! Fills any v3 request from its declaration. Fields are drawn independently, within one [`Style`].
 //!
 //! A field's name selects its values. The pools are small, so that requests collide and IDs are reused.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorra_net::proto::Declared;
 use quorra_net::proto::schema::{Field, FieldKind, Slot};
+use quorra_net::proto::{Declared, TxnRequest};
 
 use super::store::Store;
 use crate::chance::Chance;
@@ -18,6 +18,8 @@ pub(super) const USERS: [&str; 4] = ["root", "ann", "bob", "cat"];
 pub(super) const ROLES: [&str; 4] = ["root", "red", "blue", "green"];
 /// Lists are empty in messages that are nested deeper.
 const DEPTH_MAX: usize = 4;
+/// A multiple of the number of variants in each `oneof`.
+const VARIANTS_MULTIPLE: usize = 60;
 
 /// What recent requests have named, or the member is working on. Later requests often name it too.
 #[derive(Default)]
@@ -26,6 +28,16 @@ pub(super) struct Aim {
     pub(super) revision: i64,
     pub(super) lease: i64,
     pub(super) path: String,
+}
+
+/// What all parts of one request have in common. Independent draws would almost never give a
+/// transaction with only one kind of operation, or a long one in which no operation fails.
+#[derive(Clone, Copy)]
+struct Style {
+    /// The position of the variant that each `oneof` takes. None if each draws its own.
+    variant: Option<usize>,
+    /// The optional fields that may be set, as one bit for each field number.
+    fields: u64,
 }
 
 pub(super) struct Generator {
@@ -40,27 +52,41 @@ pub(super) struct Generator {
 
 impl Generator {
     pub(super) fn message<M: Declared + Default>(&mut self, store: &Store) -> M {
+        let variant = self.chance.per_mille(250).then(|| self.chance.index(VARIANTS_MULTIPLE));
+        self.styled(store, variant)
+    }
+
+    /// A transaction whose operations are all ranges.
+    pub(super) fn read_only_txn(&mut self, store: &Store) -> TxnRequest {
+        self.styled(store, Some(0))
+    }
+
+    fn styled<M: Declared + Default>(&mut self, store: &Store, variant: Option<usize>) -> M {
+        let fields = if self.chance.per_mille(250) { self.chance.bits() } else { u64::MAX };
         let mut message = M::default();
-        self.fill(&mut message, store, 0);
+        self.fill(&mut message, store, Style { variant, fields }, 0);
         message
     }
 
-    fn fill(&mut self, message: &mut dyn Declared, store: &Store, depth: usize) {
+    fn fill(&mut self, message: &mut dyn Declared, store: &Store, style: Style, depth: usize) {
         let descriptor = message.descriptor();
         let (variants, mut fields): (Vec<_>, Vec<_>) =
             descriptor.fields.iter().partition(|field| field.oneof.is_some());
         if !variants.is_empty() {
-            fields.push(self.chance.pick(&variants));
+            let drawn = style.variant.unwrap_or_else(|| self.chance.index(variants.len()));
+            fields.push(variants[drawn % variants.len()]);
         }
         for field in fields {
+            let frequency = frequency(descriptor.name, field);
             let count = match field.is_repeated {
                 true if depth > DEPTH_MAX => 0,
                 true => self.chance.pick(&[0, 0, 1, 1, 2, 4]),
-                false => usize::from(self.chance.per_mille(frequency(descriptor.name, field))),
+                false if frequency < 500 && (style.fields >> (field.number % 64)) & 1 == 0 => 0,
+                false => usize::from(self.chance.per_mille(frequency)),
             };
             for _ in 0..count {
                 let slot = message.slot(field.number).expect("the field is declared");
-                self.set(slot, (descriptor.name, field), store, depth);
+                self.set(slot, (descriptor.name, field), store, style, depth);
             }
         }
     }
@@ -70,10 +96,11 @@ impl Generator {
         slot: Slot<'_>,
         (message, field): (&str, &Field),
         store: &Store,
+        style: Style,
         depth: usize,
     ) {
         match (slot, field.kind) {
-            (Slot::Message(inner), _) => self.fill(inner, store, depth + 1),
+            (Slot::Message(inner), _) => self.fill(inner, store, style, depth + 1),
             (Slot::Bool(flag), _) => *flag = true,
             (Slot::Int32(number), FieldKind::Enum(declared)) => {
                 let is_unknown = self.chance.per_mille(20);

@@ -10,6 +10,7 @@
 //! | `http_api` | adds requests for `/kv` and `/services` to those, and checks them against the same model |
 //! | `session`, `clients`, `administrator`, `generator`, `gateway` | when requests are sent, which ones, and with which fields |
 //! | `scenes` | overloads and sizes that the generator does not reach |
+//! | `endurance` | stalled clients, repeated waits for buffer space, and writes that time out |
 //! | `application`, `ledger` | follow the log with the models |
 //! | `store`, `validation`, `operations`, `permissions`, `tokens` | the model of the v3 API |
 //! | `checker`, `v2`, `v3`, `admin_responses`, `browsing`, `snapshots`, `response` | compare responses; `response` lists the exceptions |
@@ -28,6 +29,7 @@ mod checker;
 mod clients;
 mod connections;
 mod counters;
+mod endurance;
 mod gateway;
 pub(crate) mod generated;
 mod generator;
@@ -63,7 +65,7 @@ use crate::case::Case;
 use crate::chance::{Chance, nanos};
 use crate::check::Verdict;
 use crate::disk::Crash;
-use crate::faults::{Fault, Swarm};
+use crate::faults::{Fault, Part, Swarm};
 use crate::fleet::{Fleet, MILLISECOND, SECOND};
 use crate::http::talk::Token;
 use crate::story::Kind;
@@ -73,6 +75,7 @@ use activity::Activity;
 use administrator::Setup;
 use checker::Checker;
 use connections::Server;
+use endurance::Trial;
 use generator::{Aim, Generator};
 use session::Session;
 use tokens::Tokens;
@@ -166,7 +169,14 @@ impl ApiWorld {
             session.load(duration)?;
             if incarnation == starts {
                 session.play_scenes()?;
-                return session.finish();
+                session.finish()?;
+                let trial = Trial::draw(&mut session.world.chance);
+                let Some(trial) = trial.filter(|_| session.world.swarm.has(Part::Scenes)) else {
+                    return session.end();
+                };
+                session.reset(false)?;
+                session.end()?;
+                return trial.run(server, actors);
             }
             session.end()?;
             server.connections.clear();

@@ -268,8 +268,7 @@ impl Session<'_> {
         })?;
         self.read_everything()?;
         self.probe()?;
-        self.world.checker.check_idle()?;
-        self.end()
+        self.world.checker.check_idle()
     }
 
     /// The process ends.

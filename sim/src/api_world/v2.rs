@@ -1,4 +1,4 @@
-//! Requests to `/v2/keys` with independently drawn parameters, and their whole responses.
+//! Requests to `/v2/keys` with drawn parameters, and their whole responses.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -64,6 +64,41 @@ impl Request {
     }
 
     pub(super) fn draw(generator: &mut Generator, model: &Model) -> Self {
+        let mut request = Self::draw_independently(generator, model);
+        if generator.chance.per_mille(300) {
+            request.fit(generator, model);
+        }
+        request
+    }
+
+    /// Aims at an existing key, with any subset of the options that decide what a write does. Their
+    /// values let it succeed, which independent draws of several options almost never do.
+    fn fit(&mut self, generator: &mut Generator, model: &Model) {
+        let all = Get { path: Path::root(), recursive: true, sorted: true };
+        let Ok(Event { mut node, .. }) = model.get(&all) else { return };
+        while !node.nodes.is_empty() {
+            node = node.nodes.swap_remove(generator.chance.index(node.nodes.len()));
+        }
+        let Some(value) = node.value else { return };
+        self.path = String::from_utf8_lossy(node.path.as_bytes()).into();
+        for (name, value) in [
+            ("prevIndex", node.modified_index.to_string()),
+            ("prevValue", String::from_utf8_lossy(&value).into()),
+            ("prevExist", "true".into()),
+            ("refresh", "true".into()),
+        ] {
+            self.parameters.remove(name);
+            if (1..=5_000).contains(&value.len()) && generator.chance.per_mille(400) {
+                self.parameters.insert(name, value);
+            }
+        }
+        if self.flag("refresh") {
+            self.parameters.remove("value");
+            self.parameters.entry("ttl").or_insert_with(|| "2".into());
+        }
+    }
+
+    fn draw_independently(generator: &mut Generator, model: &Model) -> Self {
         let Generator { aim, chance, .. } = generator;
         let method = chance.pick(&["GET", "GET", "PUT", "PUT", "PUT", "PUT", "POST", "DELETE"]);
         if chance.per_mille(500) {

@@ -98,6 +98,14 @@ impl Audit {
         self.queue.0.borrow().is_full
     }
 
+    /// The outcomes in the records about this key since the last [`Self::check`].
+    pub(super) fn outcomes_of(&self, key: &str) -> Vec<Value> {
+        let offered = self.queue.0.borrow();
+        let records = serde_json::Deserializer::from_slice(&offered.lines).into_iter::<Value>();
+        let about_key = records.flatten().filter(|it| it["ranges"][0]["key"] == key);
+        about_key.map(|it| it["outcome"].clone()).collect()
+    }
+
     /// The process has ended, and no call is open. `marks` are its records other than requests and gaps.
     pub(super) fn check(&mut self, ledger: &Ledger, marks: &[&str]) -> Verdict {
         let (lines, mut expected) = (self.queue.0.take().lines, std::mem::take(&mut self.expected));

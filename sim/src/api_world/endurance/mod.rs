@@ -1,0 +1,39 @@
+//! Trials in which clients or the member wait for a long time, or again and again.
+//!
+//! A trial runs after the last comparison with the models, because those expect every call to be
+//! served promptly. It checks the limits of `docs/reference/limits.md` from both sides.
+
+mod clients;
+mod stalls;
+mod timeouts;
+mod uploads;
+
+use super::Actors;
+use super::connections::Server;
+use crate::chance::Chance;
+use crate::check::Verdict;
+use clients::Clients;
+
+#[derive(Clone, Copy)]
+pub(super) enum Trial {
+    Stalls,
+    Timeouts,
+    Uploads,
+}
+
+impl Trial {
+    /// Most runs have none.
+    pub(super) fn draw(chance: &mut Chance) -> Option<Self> {
+        [Self::Stalls, Self::Timeouts, Self::Uploads].get(chance.index(9)).copied()
+    }
+
+    /// The member must have no authentication, alarms or client limits.
+    pub(super) fn run(self, server: &mut Server, actors: &mut Actors) -> Verdict {
+        let (clients, chance) = (&mut Clients::new(server), &mut actors.chance);
+        match self {
+            Self::Stalls => stalls::run(clients, chance),
+            Self::Timeouts => timeouts::run(clients, &actors.checker.audit, chance),
+            Self::Uploads => uploads::run(clients, chance),
+        }
+    }
+}
