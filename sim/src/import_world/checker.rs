@@ -128,6 +128,9 @@ impl Checker {
         Rule::TruthfulImport.require(ttl <= TTL_MAX, || {
             format!("cluster {cluster} has a lease with a TTL of {ttl} s")
         })?;
+        let is_released = view.phase == Some(Phase::Releasing) && import.phase != Phase::Releasing;
+        let released =
+            view.fences.filter(|_| is_released).map(|it| (it.current(), view.phase_changed));
         view.fences = Some(Fences::new(import, state.source_watch(), status.cluster.0));
         view.switch_revision = state.source_watch().map_or(0, |watch| watch.switch_revision);
         view.is_aborted |= import.after_release == Phase::Aborted;
@@ -135,12 +138,24 @@ impl Checker {
         if is_new {
             view.phase_changed = now;
         }
+        if let Some((fence, begun)) = released {
+            self.check_release(cluster, fence, begun)?;
+        }
         match import.phase {
             Phase::Following | Phase::Finishing => self.check_copy(cluster),
             Phase::Finished if is_new => self.check_switch(cluster),
             Phase::Loading | Phase::Aborted => self.check_partial_copy(cluster, replica),
             _ => Ok(()),
         }
+    }
+
+    /// An import has recorded the end of a release. Only a request that has reached the source since the
+    /// release has `begun` can explain that the fence is raised.
+    fn check_release(&self, cluster: Deployment, fence: u64, begun: u64) -> Verdict {
+        let is_removed = self.source().alarms.get(&fence).is_none_or(|raised| *raised >= begun);
+        Rule::OwnFence.require_unless(self.is_source_gone, is_removed, || {
+            format!("cluster {cluster} reports its fence as removed, and the source still has it")
+        })
     }
 
     pub(super) fn on_copy(&mut self, cluster: Deployment, revision: i64, is_kept: bool) {

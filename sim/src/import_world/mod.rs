@@ -6,7 +6,7 @@
 //! | module | job |
 //! | --- | --- |
 //! | `clusters` | deploys the clusters on the fleet, and passes its news on |
-//! | `rpc` | the connections of tasks, and late requests |
+//! | `rpc`, `losses` | the connections of tasks, and late or failed requests |
 //! | `importer` | runs `quorra_net::procedures::import` as a madsim task on each importing member |
 //! | `clients` | write, read and hold a lock, on both sides |
 //! | `operator` | acts at any step while faults strike |
@@ -18,6 +18,7 @@ mod clients;
 mod clusters;
 mod finale;
 mod importer;
+mod losses;
 mod operator;
 mod response;
 mod rpc;
@@ -120,6 +121,7 @@ impl ImportWorld {
         self.begin_import().await?;
         self.fleet.begin_faults();
         self.calls.late_per_mille = self.chance.pick(&[0, 0, 200, 500]);
+        self.calls.losses.per_mille = self.chance.pick(&[0, 500, 900]);
         self.operate().await?;
         self.fleet.end_faults();
         self.calls.late_per_mille = 0;

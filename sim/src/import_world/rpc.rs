@@ -22,6 +22,7 @@ use quorra_net::proto::{
     SnapshotResponse,
 };
 
+use super::losses::{Loss, Losses};
 use super::response::Response;
 use super::{CONSOLE, COPY, Deployment, SECOND, lock};
 use crate::chance::Chance;
@@ -233,11 +234,18 @@ pub(super) fn decode<A: Message + Default>(message: Bytes) -> A {
     A::decode(message).expect("a member sends valid messages")
 }
 
+/// The action of a call that raises or removes a fence.
+fn fence_action(call: &Call) -> Option<i32> {
+    let body = call.target.ends_with("/Alarm").then(|| call.body.slice(PREFIX_BYTES..))?;
+    Some(decode::<AlarmRequest>(body).action).filter(|action| *action != AlarmAction::GET)
+}
+
 #[derive(Default)]
 struct OpenCall {
     stream: Stream,
     /// Until then it stays open without a reader.
     kept_until: u64,
+    loses_response: bool,
     status: u16,
     fields: Fields,
     body: BytesMut,
@@ -247,6 +255,7 @@ impl OpenCall {
     fn end(&self) -> Result<Option<Bytes>, CallError> {
         let message = field(&self.fields, "grpc-message").unwrap_or_default();
         match field(&self.fields, "grpc-status") {
+            _ if self.loses_response => Err(no_answer("bad gateway")),
             Some(code) => {
                 Status::read(code.as_bytes(), message.as_bytes()).map(|()| None).map_err(|status| {
                     CallError { code: Some(status.code), text: status.message.into() }
@@ -272,7 +281,7 @@ impl Connection {
                 (call.status, call.fields) = (status, fields);
             }
             Heard::Body(token, bytes) => {
-                let call = self.calls.get_mut(&token)?;
+                let call = self.calls.get_mut(&token).filter(|it| !it.loses_response)?;
                 call.body.extend_from_slice(&bytes);
                 while let Some(message) = take_message(&mut call.body) {
                     call.stream.push(Ok(Some(message)));
@@ -296,6 +305,7 @@ impl Connection {
 pub(super) struct Calls {
     /// How many of 1,000 requests that raise or remove a fence are late. Other requests are late less often.
     pub(super) late_per_mille: u64,
+    pub(super) losses: Losses,
     /// When a request was last held back.
     pub(super) delayed_at: u64,
     /// The members that were asked to change an alarm, until the world takes note.
@@ -317,6 +327,7 @@ impl Calls {
         let (mail, open, late) = Default::default();
         Self {
             late_per_mille: 0,
+            losses: Losses::default(),
             delayed_at: 0,
             alarmed: Vec::new(),
             importer_requests: 0,
@@ -345,7 +356,7 @@ impl Calls {
             let Request(route, call, _) = &request;
             let is_importer = route.from != CONSOLE;
             self.importer_requests += u64::from(is_importer);
-            let odds = self.late_per_mille / if changes_fence(call) { 1 } else { 100 };
+            let odds = self.late_per_mille / if fence_action(call).is_some() { 1 } else { 100 };
             if is_importer && self.chance.per_mille(odds) {
                 self.delayed_at = wires.now();
                 self.late.push((wires.now() + self.chance.between(0, 10 * SECOND), request));
@@ -357,7 +368,7 @@ impl Calls {
     }
 
     fn send(&mut self, Request(route, call, stream): Request, wires: &mut Wires) -> Verdict {
-        self.alarmed.extend(changes_fence(&call).then_some(route.to));
+        self.alarmed.extend(fence_action(&call).is_some().then_some(route.to));
         let wire = *route.wire.get_or_init(|| {
             let to = if self.is_redirected && route.to < COPY { COPY } else { route.to };
             let wire = wires.dial(
@@ -374,12 +385,19 @@ impl Calls {
             stream.push(Err(no_answer("the connection was lost")));
             return Ok(());
         };
+        let action = fence_action(&call).filter(|_| route.from != CONSOLE);
+        let loss = action.and_then(|it| self.losses.draw(wires.now(), it, &mut self.chance));
+        if loss == Some(Loss::Request) {
+            stream.push(Err(no_answer("bad gateway")));
+            return Ok(());
+        }
         self.tokens += 1;
         connection.talk.ask(self.tokens, &call);
-        let kept_until = wires.now() + SECOND;
-        connection
-            .calls
-            .insert(self.tokens, OpenCall { stream, kept_until, ..OpenCall::default() });
+        let (kept_until, loses_response) = (wires.now() + SECOND, loss.is_some());
+        connection.calls.insert(
+            self.tokens,
+            OpenCall { stream, kept_until, loses_response, ..OpenCall::default() },
+        );
         self.exchange(wire, wires)
     }
 
@@ -431,9 +449,4 @@ impl Calls {
         });
         Ok(())
     }
-}
-
-fn changes_fence(call: &Call) -> bool {
-    call.target.ends_with("/Alarm")
-        && decode::<AlarmRequest>(call.body.slice(PREFIX_BYTES..)).action != AlarmAction::GET
 }
