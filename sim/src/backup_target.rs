@@ -9,7 +9,6 @@ use quorra_core::backup::{
     Series, Store, Take, Task,
 };
 use quorra_core::disk::DiskRead;
-use quorra_core::raft::Index;
 
 use crate::chance::{Chance, nanos};
 use crate::disk::Disk;
@@ -50,6 +49,8 @@ pub(crate) struct Target {
     pub(crate) protection: u64,
     /// The same for this object, whatever its age.
     pub(crate) held: Option<String>,
+    /// Uploads of full backups fail, as if they took too long.
+    pub(crate) rejects_fulls: bool,
     /// Until then it denies one kind of request, or all of them.
     outage: (u64, Option<Verb>),
     chance: Chance,
@@ -64,6 +65,7 @@ impl Target {
             lacks_floor: false,
             protection: 0,
             held: None,
+            rejects_fulls: false,
             outage: (0, None),
             chance,
         }
@@ -77,10 +79,9 @@ impl Target {
         Catalog::of(self.objects.keys().map(String::as_str))
     }
 
-    /// The last entry that can be restored, if it holds one history.
-    pub(crate) fn last_entry(&self) -> Option<Index> {
-        let catalog = self.catalog();
-        catalog.series().flat_map(|series| catalog.spans(series)).map(|span| span.end.index).max()
+    /// Whether a full backup of this series is encrypted with this key.
+    pub(crate) fn has_full_with(&self, series: Series, key: Key) -> bool {
+        self.catalog().fulls(series).any(|full| self.objects[&full.to_string()].key == Some(key))
     }
 
     /// It is `excess` bytes over its quota, and refuses to delete the first piece of this series.
@@ -236,6 +237,9 @@ impl Store for Client<'_> {
     }
 
     fn write(&mut self, piece: &Piece, parts: Parts<'_>) -> Result<(), Fault> {
+        if self.target.rejects_fulls && piece.taken().is_some() {
+            return Err(Fault::Unavailable("timed out".into()));
+        }
         let mut bytes = Vec::new();
         while let part @ [_, ..] = &parts().map_err(Fault::Unavailable)?[..] {
             bytes.extend_from_slice(part);

@@ -6,12 +6,14 @@
 
 mod advice;
 mod cluster;
+mod damage;
 mod health;
 mod items;
 mod model;
 mod nemesis;
 mod operator;
 mod restores;
+mod rotation;
 mod schedule;
 mod space;
 mod upload;
@@ -80,6 +82,8 @@ pub(crate) struct BackupWorld {
     pub(crate) trace: Trace,
     settings: Settings,
     hazards: nemesis::Hazards,
+    /// So many full backups in 1,000 are damaged right after their upload.
+    damage_rate: u64,
     now: u64,
     /// Each has the number of its history in the model.
     clusters: Vec<Cluster>,
@@ -98,6 +102,7 @@ impl BackupWorld {
         let settings = Settings::draw(&swarm.knobs, &mut chance);
         Self {
             hazards: nemesis::Hazards::draw(&mut chance),
+            damage_rate: 0,
             now: 0,
             clusters: Vec::new(),
             target: Target::new(chance.fork()),
@@ -125,6 +130,7 @@ impl BackupWorld {
             self.check_health()?;
         }
         self.check_schedule()?;
+        self.check_key_rotation()?;
         self.check_full_target()
     }
 
@@ -193,6 +199,10 @@ impl BackupWorld {
                     self.model.check_deletion(self.now, number, name)?;
                 }
             }
+        }
+        if is_shared {
+            self.check_kept_points(number, &done, &changes)?;
+            done.stored().into_iter().for_each(|piece| self.damage_new_full(piece));
         }
         self.on_visit((number, &sender), &done, &changes)?;
         let cluster = &mut self.clusters[number];

@@ -59,6 +59,7 @@ impl BackupWorld {
 
     pub(super) fn make_trouble(&mut self) -> Verdict {
         self.target.failure_rate = self.hazards.failure_rate;
+        self.damage_rate = if self.hazards.lost_pieces { 250 } else { 0 };
         if self.hazards.runs_full {
             self.target.quota = Some(self.target.bytes() * self.chance.pick(&[9, 10, 12, 20]) / 10);
         }
@@ -184,6 +185,7 @@ impl BackupWorld {
     pub(super) fn end_trouble(&mut self) -> Verdict {
         self.note("the faults end".into());
         (self.target.failure_rate, self.target.quota, self.target.protection) = (0, None, 0);
+        self.damage_rate = 0;
         // Late tasks arrive, and members that were asked to stop exit.
         self.pass(3 * SECOND)?;
         for number in self.living() {

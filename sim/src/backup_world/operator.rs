@@ -79,7 +79,7 @@ impl BackupWorld {
     }
 
     /// Adds a key to all key files, which members read again while they run.
-    fn rotate_key(&mut self) {
+    pub(super) fn rotate_key(&mut self) {
         self.note("the operator adds a key".into());
         self.model.keys.push(self.model.keys.len() as u64 + 1);
         for member in self.clusters.iter_mut().flat_map(|cluster| &mut cluster.members) {

@@ -99,7 +99,11 @@ impl BackupWorld {
         Rule::BackupSchedule.require(is_asked, || format!("c{number} ignores the request"))?;
         // One that was due may have begun just before the request.
         let skipped = usize::from(fulls.get(1).is_some_and(|second| *second < SLACK));
-        check_pace("full backups", &fulls[skipped..], (full_interval, time), 0)?;
+        // The new leader repeats a full backup that had not reached the target when it took over.
+        let of_old_leader = times(&|it| it.kind == Kind::Full && it.seat == leader);
+        let is_repeated = heir != leader
+            && of_old_leader.iter().any(|it| it.abs_diff(transfer * STEP) < STEP / 2);
+        check_pace("full backups", &fulls[skipped..], (full_interval, time), is_repeated.into())?;
         // Each full backup and each takeover begins another round.
         let heartbeats = times(&|it| it.kind == Kind::Heartbeat);
         check_pace("heartbeats", &heartbeats, (log_interval, time), fulls.len() + 1)?;

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorra_core::backup::{Piece, Policy, Safeguards, Task, log_piece};
+use quorra_core::backup::{Catalog, Piece, Policy, Safeguards, Series, Task, log_piece};
 use quorra_core::raft::Index;
 use quorra_core::replica::{JobId, JobResult, Replica};
 
-use super::restores::Drill;
+use super::restores::{Drill, check_series};
 use super::{Event, Fleet, SECOND};
-use crate::backup_target::{Change, Pending, Target};
+use crate::backup_target::{Change, Key, Pending, Target};
 use crate::chance::Chance;
 use crate::check::{Rule, Verdict, Violation};
 use crate::coverage::{Hazard, Rare};
@@ -22,9 +22,19 @@ pub(super) struct Backups {
     policy: Policy,
     safeguards: Safeguards,
     targets: BTreeMap<usize, Target>,
+    /// The key file of all members.
+    keys: Vec<Key>,
     /// While faults strike, targets run full and refuse deletions.
     are_tight: bool,
     chance: Chance,
+}
+
+/// A task on its way. Its machine may belong to another cluster by the time it arrives.
+#[derive(Debug)]
+pub(super) struct Upload {
+    target: usize,
+    history: Option<usize>,
+    task: Pending,
 }
 
 impl Backups {
@@ -81,6 +91,7 @@ impl Fleet {
             policy,
             safeguards,
             targets: BTreeMap::new(),
+            keys: Vec::new(),
             are_tight: false,
             chance,
         });
@@ -103,6 +114,22 @@ impl Fleet {
         self.backups.iter_mut().for_each(Backups::fill);
     }
 
+    /// Puts a new key into the key file of all members.
+    pub(crate) fn rotate_backup_key(&mut self) {
+        self.backups.iter_mut().for_each(|it| it.keys.push(it.keys.len() as Key + 1));
+    }
+
+    pub(crate) fn reject_full_backups(&mut self, rejects: bool) {
+        self.backups.iter_mut().for_each(|it| it.target(0).rejects_fulls = rejects);
+    }
+
+    pub(crate) fn has_full_backup_with_newest_key(&self) -> bool {
+        let found = self.backups.as_ref().and_then(|it| it.targets.get(&0).zip(it.keys.last()));
+        found.is_some_and(|(target, key)| {
+            target.catalog().series().any(|it| target.has_full_with(it, *key))
+        })
+    }
+
     pub(crate) fn backs_up(&self) -> bool {
         self.backups.is_some()
     }
@@ -117,9 +144,13 @@ impl Fleet {
             backups.vary_limits();
         }
         let target = backups.target(machine.flags.backup_target);
+        if target.rejects_fulls {
+            self.disturbances.note(self.now, Cause::Backup, seat);
+        }
         target.failure_rate = if may_fail { 40 } else { 0 };
-        let task = Box::new(Pending::new(task, &machine.disk));
-        let event = Event::Backup(seat, machine.incarnation, machine.history, id, task);
+        let task = Pending::new(task, &machine.disk);
+        let upload = Upload { target: machine.flags.backup_target, history: machine.history, task };
+        let event = Event::Backup(seat, machine.incarnation, id, upload.into());
         self.queue.push(self.now + target.latency(), event);
     }
 
@@ -127,21 +158,16 @@ impl Fleet {
     pub(super) fn perform_backup(
         &mut self,
         seat: usize,
-        history: Option<usize>,
-        task: Pending,
+        Upload { target, history, task }: Upload,
     ) -> Result<JobResult, Violation> {
         let backups = self.backups.as_mut().expect("a backup task has begun");
-        let target = backups.target(self.machines[seat].flags.backup_target);
-        let before = target.quota.and_then(|_| target.last_entry());
-        let (done, changes) = task.perform(target.client(self.now, &[]));
+        let keys = backups.keys.clone();
+        let target = backups.target(target);
+        let before = target.quota.map(|_| target.catalog());
+        let (done, changes) = task.perform(target.client(self.now, &keys));
         if let Some(before) = before {
             self.trace.count("tasks on a full target");
-            // The indexes of two histories cannot be compared.
-            let (has_forked, is_kept) =
-                (self.histories.has_forked, target.last_entry() >= Some(before));
-            Rule::Retention.require_unless(has_forked, is_kept, || {
-                format!("m{seat} gives up entry {before} on a full target")
-            })?;
+            check_newest_points(seat, &before, &target.catalog())?;
         }
         let mut has_uploaded = false;
         for change in changes {
@@ -178,8 +204,12 @@ impl Fleet {
     pub(crate) fn backup_goal(&self, seat: usize) -> Option<Index> {
         self.backups.as_ref()?;
         if self.histories.has_forked {
-            Rule::Backup.excuse();
-            return None;
+            // The checker may lack this history's log, so the member's own log gives the goal.
+            let goal = self.machines[seat].replica().and_then(newest_command);
+            if goal.is_none() {
+                Rule::Backup.excuse();
+            }
+            return goal;
         }
         let ledger = self.histories[self.machines[seat].history?].ledger();
         ledger.values().rfind(|entry| !entry.payload.is_empty()).map(|entry| entry.index)
@@ -189,7 +219,14 @@ impl Fleet {
         let number = self.machines[seat].flags.backup_target;
         let catalog =
             self.backups.as_ref().and_then(|it| it.targets.get(&number)).map(Target::catalog);
-        catalog.is_some_and(|it| it.series().any(|series| it.reaches(series, goal)))
+        let is_own =
+            |it: &Series| !self.histories.has_forked || self.backup_series(seat) == Some(*it);
+        catalog.is_some_and(|it| it.series().filter(is_own).any(|series| it.reaches(series, goal)))
+    }
+
+    /// The series that `quorractl backup status` names at this member.
+    fn backup_series(&self, seat: usize) -> Option<Series> {
+        self.machines[seat].replica()?.backup_health()?.progress?.series
     }
 
     /// The backup reaches the goal, and restores give the committed state.
@@ -197,14 +234,41 @@ impl Fleet {
         Rule::Backup.require(self.is_backed_up(seat, goal), || {
             format!("entry {goal} is never backed up")
         })?;
-        let machine = &self.machines[seat];
-        let (Some(backups), Some(history)) = (&mut self.backups, machine.history) else {
-            return Ok(());
-        };
-        let chance = &mut backups.chance.clone();
+        let (machine, series) = (&self.machines[seat], self.backup_series(seat));
+        let Some(backups) = &mut self.backups else { return Ok(()) };
+        let (chance, keys) = (&mut backups.chance.clone(), &backups.keys.clone());
         let target = backups.target(machine.flags.backup_target);
         target.failure_rate = 0;
+        if self.histories.has_forked
+            && let Some((series, replica)) = series.zip(machine.replica())
+        {
+            return check_series(target.client(self.now, keys), series, goal, replica);
+        }
+        let Some(history) = machine.history else { return Ok(()) };
         let (cluster, log) = (machine.cluster, &self.histories[history]);
-        Drill { target, cluster, log, now: self.now, chance, trace: &mut self.trace }.run(goal)
+        Drill { target, keys, cluster, log, now: self.now, chance, trace: &mut self.trace }
+            .run(goal)
     }
+}
+
+/// The last command that a member has applied, if it is still in memory.
+fn newest_command(replica: &Replica) -> Option<Index> {
+    let applied = (1..=replica.status().applied_index.0).rev();
+    let mut entries = applied.map_while(|index| replica.raft().entry(Index(index)));
+    entries.find(|entry| !entry.payload.is_empty()).map(|entry| entry.index)
+}
+
+/// A task on a full target must not cost any history its newest restorable entry.
+fn check_newest_points(seat: usize, before: &Catalog, after: &Catalog) -> Verdict {
+    let history = |series| before.history(series).or_else(|| after.history(series)).map(|it| it.0);
+    let newest = |catalog: &Catalog, like: Series| {
+        let own = catalog.series().filter(|series| history(*series) == history(like));
+        own.flat_map(|series| catalog.spans(series)).map(|span| span.end.index).max()
+    };
+    let shortened = before.series().find(|it| newest(after, *it) < newest(before, *it));
+    Rule::Retention.require(shortened.is_none(), || {
+        format!(
+            "on a full target, m{seat} gives up the newest entry in the history of {shortened:?}"
+        )
+    })
 }

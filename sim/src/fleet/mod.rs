@@ -42,7 +42,6 @@ use quorra_core::disk::DiskRead;
 use quorra_core::replica::{Job, JobId, JobResult, ReadId};
 use quorra_net::host::Input;
 
-use crate::backup_target::Pending;
 use crate::chance::Chance;
 use crate::check::{Verdict, Violation};
 use crate::clock::Skew;
@@ -58,7 +57,7 @@ use crate::versions::Versions;
 use crate::wires::{Happening, Owner, Wake, WireId, Wires};
 use crate::world::{Planned, Shared};
 pub(crate) use backups::BACKUP_PATIENCE;
-use backups::Backups;
+use backups::{Backups, Upload};
 use calls::Calls;
 use histories::Histories;
 pub(crate) use lifecycle::Launch;
@@ -82,7 +81,7 @@ enum Event {
     RecordDone(usize, u64),
     JobDone(usize, u64, JobId, Box<JobResult>),
     /// A task reaches the backup target. Its member had that history.
-    Backup(usize, u64, Option<usize>, JobId, Box<Pending>),
+    Backup(usize, u64, JobId, Box<Upload>),
     Wire(Happening),
     Timer(usize, u64),
 }
@@ -252,8 +251,8 @@ impl Fleet {
             Event::JobDone(seat, incarnation, id, result) => {
                 self.tell(seat, incarnation, Input::Job(id, *result));
             }
-            Event::Backup(seat, incarnation, history, id, task) => {
-                let result = self.perform_backup(seat, history, *task)?;
+            Event::Backup(seat, incarnation, id, upload) => {
+                let result = self.perform_backup(seat, *upload)?;
                 self.tell(seat, incarnation, Input::Job(id, result));
             }
             Event::Wire(happening) => self.wires.happen(happening),

@@ -1,19 +1,48 @@
 //! Restores from a fleet's backup, also by following the advice of a refusal.
 
-use quorra_core::backup::{Content, Goal, Piece, Refusal, Request, Restored};
+use quorra_core::backup::{Content, Goal, Piece, Refusal, Request, Restored, Series};
 use quorra_core::identity::ClusterId;
 use quorra_core::raft::Index;
+use quorra_core::replica::Replica;
+use quorra_core::store::v3::Store;
 use quorra_core::time::WallTime;
+use quorra_net::proto::KeyValue;
 
-use crate::backup_target::{Target, as_advised};
+use crate::backup_target::{Client, Key, Target, as_advised};
 use crate::chance::Chance;
 use crate::check::consensus::Consensus;
 use crate::check::{Rule, Verdict, Violation, derived, services};
 use crate::trace::Trace;
 
+/// Restores the end of one series from a target with several histories, and compares it with a member.
+pub(super) fn check_series(
+    mut client: Client<'_>,
+    series: Series,
+    backed_up: Index,
+    replica: &Replica,
+) -> Verdict {
+    let mut request = Request::new(Goal::Latest);
+    request.series = Some(series.to_string());
+    let fails = |why| Rule::Backup.broken(&format!("the end of {series} is refused: {why:?}"));
+    let Restored { state, point, .. } = request.restore(&mut client).map_err(fails)?.restored;
+    Rule::Backup.require(point.index >= backed_up, || {
+        format!("entry {backed_up} is backed up, and {series} ends at entry {}", point.index)
+    })?;
+    let (restored, live) = (state.v3(), replica.state().v3());
+    let revision = restored.revision().min(live.revision());
+    let is_compacted = revision < restored.compact_revision().max(live.compact_revision());
+    let keys = |store: &Store| Vec::from_iter(store.records_at(revision).map(KeyValue::from));
+    Rule::ExactRestore.require_unless(
+        is_compacted,
+        is_compacted || keys(restored) == keys(live),
+        || format!("{series} has other keys at revision {revision} than its cluster"),
+    )
+}
+
 /// An operator who restores from a target that holds one history.
 pub(super) struct Drill<'a> {
     pub(super) target: &'a mut Target,
+    pub(super) keys: &'a [Key],
     pub(super) cluster: ClusterId,
     pub(super) log: &'a Consensus,
     pub(super) now: u64,
@@ -56,7 +85,8 @@ impl Drill<'_> {
 
     /// A refusal must offer points that can be restored, of which one includes the entry `least`.
     fn follow_advice(&mut self, goal: Goal, least: Index) -> Verdict {
-        let result = Request::new(goal).restore_or_offer(&mut self.target.client(self.now, &[]));
+        let result =
+            Request::new(goal).restore_or_offer(&mut self.target.client(self.now, self.keys));
         let refused = match result {
             // Another leader has stored the lost entries too.
             Ok(found) if goal == Goal::Latest => return self.compare(found.restored),
@@ -80,7 +110,7 @@ impl Drill<'_> {
     fn restore(&mut self, request: &Request) -> Result<Index, Violation> {
         let fails =
             |why: Refusal| Rule::Backup.broken(&format!("{:?} is refused: {why:?}", request.goal));
-        let found = request.restore(&mut self.target.client(self.now, &[])).map_err(fails)?;
+        let found = request.restore(&mut self.target.client(self.now, self.keys)).map_err(fails)?;
         let index = found.restored.point.index;
         self.compare(found.restored).map(|()| index)
     }

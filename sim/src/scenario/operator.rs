@@ -72,14 +72,30 @@ impl Scenario {
         self.world.fleet.set_backup_schedule(full_interval, window);
     }
 
+    /// Puts a new backup key above the old ones on all machines.
+    pub fn rotate_backup_key(&mut self) {
+        self.step("the operator adds a backup key").rotate_backup_key();
+    }
+
+    /// While this is set, uploads of full backups fail, and all others succeed.
+    pub fn reject_full_backups(&mut self, rejects: bool) {
+        self.world.fleet.reject_full_backups(rejects);
+    }
+
+    /// Whether the target holds a full backup that is encrypted with the newest key.
+    #[must_use]
+    pub fn has_full_backup_with_newest_key(&self) -> bool {
+        self.world.fleet.has_full_backup_with_newest_key()
+    }
+
     /// The backup must catch up, and restore the committed state, also by the advice of refusals.
-    /// There must have been only one history.
+    /// With several histories, only the end of the leader's series is restored.
     #[track_caller]
     pub fn expect_backup(&mut self) {
         let leader = self.leader();
         assert!(
             self.world.fleet.backup_goal(leader).is_some(),
-            "there is no target, or a second history"
+            "there is no target, or nothing to back up"
         );
         self.run(async |world| world.await_backup(leader).await);
     }

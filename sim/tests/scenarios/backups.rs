@@ -33,3 +33,21 @@ fn retention_frees_a_full_target_that_refuses_a_deletion() {
     s.put(0, "key", "new");
     s.expect_backup();
 }
+
+#[test]
+fn the_next_leader_takes_the_full_backup_for_a_new_key() {
+    let mut s = Scenario::new(3);
+    s.set_backup_schedule(seconds(3_600), seconds(3_600));
+    s.rotate_backup_key();
+    s.start_all();
+    s.put(0, "key", "value");
+    s.expect_backup();
+    s.reject_full_backups(true);
+    s.rotate_backup_key();
+    s.wait(seconds(15));
+    let leader = s.leader();
+    s.kill(leader);
+    s.wait(seconds(1) / 10);
+    s.reject_full_backups(false);
+    s.until("a full backup has the new key", |s| s.has_full_backup_with_newest_key());
+}

@@ -12,6 +12,8 @@ use super::Actors;
 use super::connections::Server;
 use crate::chance::Chance;
 use crate::check::Verdict;
+use crate::disturbances::Cause;
+use crate::world::World;
 use clients::Clients;
 
 #[derive(Clone, Copy)]
@@ -29,6 +31,7 @@ impl Trial {
 
     /// The member must have no authentication, alarms or client limits.
     pub(super) fn run(self, server: &mut Server, actors: &mut Actors) -> Verdict {
+        server.fleet.set_disturbed(Cause::Overload, 0, true);
         let (clients, chance) = (&mut Clients::new(server), &mut actors.chance);
         match self {
             Self::Stalls => stalls::run(clients, chance),

@@ -1,0 +1,82 @@
+//! Pieces that are damaged soon after their upload, and the rule that retention never relies on them.
+
+use std::ops::RangeInclusive;
+
+use quorra_core::backup::{Catalog, Done, Piece};
+use quorra_core::raft::Index;
+
+use super::BackupWorld;
+use crate::backup_target::Change;
+use crate::check::{Rule, Verdict};
+
+/// The entries of one history that some files can restore.
+#[derive(Debug)]
+struct Restorable(Vec<RangeInclusive<Index>>);
+
+impl Restorable {
+    fn has(&self, index: Index) -> bool {
+        self.0.iter().any(|span| span.contains(&index))
+    }
+
+    fn last(&self) -> Option<Index> {
+        self.0.iter().map(|span| *span.end()).max()
+    }
+}
+
+impl BackupWorld {
+    /// A new full backup is about to replace older pieces, so its damage matters most.
+    pub(super) fn damage_new_full(&mut self, piece: Piece) {
+        if self.damage_rate == 0 || piece.taken().is_none() {
+            return;
+        }
+        let name = piece.to_string();
+        if self.chance.per_mille(self.damage_rate)
+            && let Some(object) = self.target.objects.get_mut(&name)
+        {
+            object.bytes.truncate(self.chance.pick(&[0, object.bytes.len() / 2]));
+            self.note(format!("the target damages {name}"));
+            self.model.harmed.insert(name);
+        }
+    }
+
+    /// The deletions of one task must leave the window and the newest point as restorable as they were.
+    /// Only a piece whose damage is neither reported nor visible in a listing may pass for intact.
+    pub(super) fn check_kept_points(
+        &self,
+        number: usize,
+        done: &Done,
+        changes: &[Change],
+    ) -> Verdict {
+        let deleted = Vec::from_iter(changes.iter().filter_map(|change| match change {
+            Change::Deleted(name) if !name.ends_with(".meta") => Some(name),
+            _ => None,
+        }));
+        if deleted.is_empty() {
+            return Ok(());
+        }
+        let (model, objects, warnings) = (&self.model, &self.target.objects, done.warnings());
+        let is_known_damage = |name: &String| {
+            model.harmed.contains(name)
+                && Piece::parse(name).is_some()
+                && (objects[name].bytes.is_empty() || warnings.iter().any(|it| it.contains(name)))
+        };
+        let before = objects.keys().chain(deleted.iter().copied());
+        let before = self.restorable(number, before.filter(|it| !model.harmed.contains(*it)));
+        let after = self.restorable(number, objects.keys().filter(|it| !is_known_damage(it)));
+        let writes = model.histories[number].writes.iter();
+        let mut window = writes.filter(|it| it.committed + model.window > self.now);
+        let is_kept = after.last() >= before.last()
+            && window.all(|write| after.has(write.index) || !before.has(write.index));
+        Rule::Retention.require(is_kept, || {
+            format!("c{number} deletes {deleted:?}, which reduces {before:?} to {after:?}")
+        })
+    }
+
+    fn restorable<'a>(&self, number: usize, names: impl Iterator<Item = &'a String>) -> Restorable {
+        let catalog = Catalog::of(names.map(String::as_str).filter(|it| !it.ends_with(".meta")));
+        let is_own = |writer: &usize| self.model.original(*writer) == self.model.original(number);
+        let own = catalog.series().filter(|it| self.model.writers[it].iter().any(is_own));
+        let spans = own.flat_map(|series| catalog.spans(series));
+        Restorable(spans.map(|span| span.first.end.index..=span.end.index).collect())
+    }
+}
