@@ -65,12 +65,13 @@ def main() -> None:
     parser.add_argument("--api", type=int, default=400, help="the number of seeds of the API world")
     parser.add_argument("--backup", type=int, default=0, help="the number of seeds of the backup world alone")
     parser.add_argument("--runs", type=int, default=300, help="the most seeds for a mutant that changes traces")
+    parser.add_argument("--under", nargs="+", default=[""], metavar="PATH", help="draws only from these folders")
     parser.add_argument("--only", nargs="+", metavar="ID", help="tries only these mutants of the sample")
     arguments = parser.parse_args()
     if not 1 <= arguments.count <= 4000:
         parser.error("--count must be from 1 to 4000")
 
-    sites = all_sites(ROOT)
+    sites = [site for site in all_sites(ROOT) if site.path.startswith(tuple(arguments.under))]
     print(f"building with {arguments.count} of {len(sites)} possible mutants", flush=True)
     simulator, built = build(ROOT, ROOT / "target/mutants", draw(sites, arguments.sample, arguments.count + SPARES))
     sample = list(built.items())[: arguments.count]

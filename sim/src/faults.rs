@@ -314,7 +314,9 @@ impl Swarm {
     #[must_use]
     pub fn draw(chance: &mut Chance) -> Self {
         let calm = chance.per_mille(100);
-        let voters = chance.pick(&[1, 2, 3, 3, 3, 3, 4, 5, 5, 6, 7]);
+        let sizes: &[usize] =
+            if chance.per_mille(30) { &[6, 7] } else { &[1, 2, 3, 3, 3, 4, 4, 4, 5, 5, 5] };
+        let voters = chance.pick(sizes);
         let mut faults = if calm { BTreeMap::new() } else { draw_faults(chance) };
         let moves_members = faults.contains_key(&Fault::Membership);
         let spares = if moves_members { chance.pick(&[1, 2, 3]) } else { 0 };

@@ -8,7 +8,7 @@ use crate::chance::nanos;
 use crate::check::Verdict;
 use crate::exclusions;
 use crate::fleet::waiting::Waiting;
-use crate::fleet::{Fleet, MILLISECOND, News, SECOND, Workload, doctor};
+use crate::fleet::{Fleet, MILLISECOND, News, SECOND, Workload, doctor, drills};
 use crate::options;
 use crate::trace::Trace;
 use crate::world::{World, processes};
@@ -53,7 +53,8 @@ impl RequestsWorld {
         doctor::check_verdict(self, 0).await?;
         self.await_backup(0).await?;
         self.run_without_excuses().await?;
-        processes::check_states(&mut self.fleet)
+        processes::check_states(&mut self.fleet)?;
+        drills::run(self).await
     }
 
     /// The faults are over, so they no longer explain a failed request or a warning.

@@ -4,7 +4,10 @@
 //! the cluster applies a level, and none is sent a message, that its version does not support; and an
 //! upgrade is not finalized unless a request or a deadline asks for it.
 
+use std::collections::BTreeMap;
+
 use quorra_core::format::Level;
+use quorra_core::identity::MemberId;
 use quorra_core::replica::{Message, Replica};
 use quorra_core::time::Duration;
 
@@ -22,6 +25,8 @@ pub(crate) struct Versions {
     in_use: Level,
     /// `--upgrade-finalize-after`
     finalize_after: Option<Duration>,
+    /// When each member first ran a version that has to be finalized.
+    upgraded_at: BTreeMap<MemberId, Duration>,
     is_requested: bool,
     has_rolled_back: bool,
     chance: Chance,
@@ -61,7 +66,8 @@ impl Versions {
             supported: installed.clone(),
             installed,
             in_use: Level::One,
-            finalize_after: (mixed && chance.per_mille(300)).then_some(wait),
+            finalize_after: (mixed && chance.per_mille(400)).then_some(wait),
+            upgraded_at: BTreeMap::new(),
             is_requested: false,
             has_rolled_back: false,
             chance,
@@ -116,21 +122,46 @@ impl Versions {
     /// Whether a client may ask to finalize now, which it must then do. An operator does not ask in
     /// the middle of a rollback, because peers learn of a member's restart only after a delay.
     pub(crate) fn request_finalization(&mut self) -> bool {
-        let may_ask = !self.has_rolled_back || self.are_all_current();
+        let awaits_deadline = self.finalize_after.is_some() && self.chance.per_mille(950);
+        let may_ask = !awaits_deadline && (!self.has_rolled_back || self.are_all_current());
         self.is_requested |= may_ask;
         may_ask
     }
 
     /// Checks what a member has applied. One that was removed no longer counts for the level.
-    pub(crate) fn observe(&mut self, seat: usize, replica: &Replica) -> Verdict {
+    /// `now` is the time by the fastest clock.
+    pub(crate) fn observe(&mut self, seat: usize, replica: &Replica, now: Duration) -> Verdict {
         let (level, supported) = (replica.state().level(), replica.levels().supported());
         Rule::FormatLevel.require(level <= self.in_use || !self.is_held(), || {
             format!("m{seat} has applied format level {level}, and nobody asked to finalize")
         })?;
+        // The stand-in for level 3 stores its running time as that of the current version.
+        if supported > Level::AUTOMATIC && self.is_counting_down() {
+            self.upgraded_at.entry(replica.id()).or_insert(now);
+            if level > self.in_use && self.in_use >= Level::AUTOMATIC {
+                self.check_deadline(replica, now)?;
+            }
+        }
         self.in_use = self.in_use.max(level);
         Rule::FormatLevel.require(level <= supported || replica.member().is_none(), || {
             format!("m{seat} supports format level {supported}, and has applied level {level}")
         })
+    }
+
+    /// Without a request, an upgrade is finalized only when every member has run it for the whole wait.
+    fn check_deadline(&self, replica: &Replica, now: Duration) -> Verdict {
+        let Some(wait) = self.finalize_after.filter(|_| !self.is_requested) else { return Ok(()) };
+        let members = &replica.membership().members;
+        self.upgraded_at.iter().filter(|(id, _)| members.contains_key(id)).try_for_each(
+            |(id, since)| {
+                let time = now.saturating_sub(*since);
+                Rule::FormatLevel.require(time >= wait, || {
+                    format!(
+                        "the upgrade is finalized when {id} has run it for {time:?} of {wait:?}"
+                    )
+                })
+            },
+        )
     }
 
     /// Whether every machine has the current version, and the level should still rise by itself.

@@ -29,6 +29,7 @@ pub(crate) mod salvage;
 pub mod search;
 pub(crate) mod services;
 pub mod size;
+pub(crate) mod steps;
 pub mod view;
 pub(crate) mod watches;
 

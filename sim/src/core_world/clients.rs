@@ -11,6 +11,11 @@ use crate::disturbances::Cause;
 use crate::history::Outcome;
 use crate::world::{Step, World};
 
+/// The cost of a run grows with the square of its calls. So on average, all clients together make at most
+/// one call in this many nanoseconds.
+const CALL_INTERVAL: u64 = 10_000_000;
+const BURST: u64 = 25;
+
 /// A client that stays with its member while that runs.
 #[derive(Debug, Default)]
 pub(super) struct Client {
@@ -21,7 +26,10 @@ impl CoreWorld {
     /// The client thinks, then goes on.
     pub(super) fn rest(&mut self, client: usize) {
         let think = self.chance.between(0, nanos(self.swarm.think_max));
-        self.queue.push(self.now + think, Event::Client(client));
+        let paced = (self.history.operations().len() as u64).saturating_sub(BURST);
+        // Whole bursts become due at once, so that calls still overlap.
+        let due = paced.next_multiple_of(BURST) * CALL_INTERVAL;
+        self.queue.push(self.now.max(due) + think, Event::Client(client));
     }
 
     pub(super) fn on_client(&mut self, client: usize) {

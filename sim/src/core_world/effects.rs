@@ -54,6 +54,9 @@ impl CoreWorld {
         {
             timeline.effect(self.now, seat, replica, &effect);
         }
+        if let Some(process) = &mut self.members[seat].process {
+            process.steps.on_effect(&process.replica, &effect)?;
+        }
         match effect {
             Effect::Disk(lane, ticket, ops) => {
                 let member = &mut self.members[seat];
@@ -111,7 +114,6 @@ impl CoreWorld {
         {
             self.shared.check_joined(seat, replica)?;
         }
-        self.check_checkpoint(seat, &waiting, &reply)?;
         let shown =
             matches!(reply.outcome, Ok(Response::V2(_) | Response::V3(_))).then_some(reply.header);
         match waiting {
@@ -131,22 +133,6 @@ impl CoreWorld {
         let Some(header) = shown else { return Ok(()) };
         self.consensus.tells(self.members[seat].id(), header.revision, header.v2_index)?;
         self.check_shown(seat)
-    }
-
-    /// A new leader would give a lease only the time of its checkpoint, so a renewal must clear that.
-    fn check_checkpoint(&self, seat: usize, waiting: &Waiting, reply: &Reply) -> Verdict {
-        let (Waiting::Client { operation, .. }, Ok(Response::Lease(Some(time)))) =
-            (waiting, &reply.outcome)
-        else {
-            return Ok(());
-        };
-        let (operation, member) = (&self.history.operations()[*operation], &self.members[seat]);
-        let is_renewal = matches!(operation.request, Request::LeaseTime { renews: true, .. });
-        let leader = member.replica().filter(|_| is_renewal && member.leads());
-        let lease = leader.and_then(|leader| leader.state().v3().lease(time.lease));
-        Rule::LeaseTtl.require(lease.is_none_or(|lease| lease.remaining == 0), || {
-            format!("m{seat} confirms call {}, but the log has less time left", operation.call)
-        })
     }
 
     /// A large read is told node by node, of the moment when it was answered. What was applied

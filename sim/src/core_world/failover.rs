@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use quorra_core::format::Level;
-use quorra_core::replica::{Failure, PlacementPolicy, Replica};
+use quorra_core::replica::{Failure, PlacementPolicy, Replica, Request};
+use quorra_core::store::v3::LeaseId;
 
-use super::CoreWorld;
+use super::{CoreWorld, Waiting};
 use crate::chance::nanos;
 use crate::check::{Rule, Verdict, leadership};
 use crate::disk::Crash;
@@ -20,7 +21,8 @@ impl CoreWorld {
         let are_current = self.members.iter().filter_map(|it| it.replica()).all(is_current);
         // A quorum must be able to elect and commit well within the deadline of a request.
         let is_quick = self.swarm.disk_latency.1 * 10 < self.swarm.knobs.election_timeout;
-        (are_current && is_quick && self.swarm.knobs.pre_vote).then(|| self.cast(scene))?
+        (are_current && is_quick && self.swarm.knobs.pre_vote)
+            .then(|| self.cast_often(scene, 650))?
     }
 
     /// The leader exits, is cut off or hands over while writes are on their way to it.
@@ -28,9 +30,9 @@ impl CoreWorld {
         let Some((leader, follower)) = self.cast_current("writes outlive their leader") else {
             return Ok(());
         };
-        let base = |world: &Self| world.members[follower].replica().map(|it| it.raft().base());
+        let installations = self.shared.installations(follower);
         let term = |world: &Self| world.members[follower].replica().map(|it| it.raft().term());
-        let (base_before, term_before, mut writes) = (base(self), term(self), Vec::new());
+        let (term_before, mut writes) = (term(self), Vec::new());
         for step in 0..6 {
             match (step, self.chance.index(3)) {
                 (3, 0) => self.crash(leader, Crash::Process),
@@ -54,13 +56,42 @@ impl CoreWorld {
             )
         };
         // A snapshot hides whether a write was applied, and a cut that heals within the term proves nothing.
-        let lacks_proof = base(self) != base_before || term(self) == term_before;
+        let lacks_proof =
+            self.shared.installations(follower) != installations || term(self) == term_before;
         Rule::Failover.require_unless(lacks_proof, !writes.iter().any(has_timed_out), || {
             format!("a write at m{follower} has timed out, only because m{leader} no longer leads")
         })?;
         self.network.heal();
         self.start(leader)?;
         self.come_to_rest("the old leader has returned")
+    }
+
+    /// The leader transfers leadership over a link that becomes slow, while leases are renewed and queried at
+    /// each step. The renewals then stop, so that the leases expire.
+    pub(super) fn transfer_leases(&mut self) -> Verdict {
+        let Some((old, new)) = self.cast("leases outlive a transfer") else { return Ok(()) };
+        // No other client uses these.
+        let leases = [2_001, 2_002, 2_003].map(LeaseId);
+        for lease in leases {
+            self.witness(old, Request::LeaseGrant { lease: Some(lease), ttl: 2 });
+        }
+        let timeout = self.swarm.knobs.election_timeout;
+        self.pass_timeouts(1)?;
+        self.ask(old, Request::TransferLeadership(self.members[new].id()), Waiting::Nemesis);
+        let end = self.now + nanos(timeout);
+        let has_leader =
+            |world: &Self| world.members[new].replica().and_then(|it| it.raft().leader());
+        self.run_until(|world| has_leader(world).is_none() || world.now >= end)?;
+        self.network.slow_down(old, new, self.chance.time(Duration::ZERO, timeout / 2));
+        for _ in 0..5 {
+            let (lease, renews) = (self.chance.pick(&leases), self.chance.per_mille(700));
+            let seat = self.chance.pick(&[old, new, new]);
+            self.witness(seat, Request::LeaseTime { lease, renews });
+            let next = self.now + self.chance.between(0, nanos(timeout / 5));
+            self.run_until(|world| world.now >= next)?;
+        }
+        self.network.heal();
+        self.come_to_rest("leases were transferred")
     }
 
     /// The voters get priorities and distances, and perhaps one link is cut.
@@ -80,12 +111,19 @@ impl CoreWorld {
         if self.chance.per_mille(300) {
             self.network.separate(&[leader], &[follower]);
         }
-        let (mut leaders, end) = (vec![leader], self.now + nanos(timeout * 60));
+        // The longest wait before a first move is ten election timeouts, and it doubles for a second one.
+        let (mut leaders, mut end) = (vec![leader], self.now + nanos(timeout * 14));
         self.run_until(|world| {
-            leaders.extend(world.leader());
-            leaders.dedup();
-            world.now >= end
+            if let Some(next) = world.leader().filter(|it| leaders.last() != Some(it)) {
+                leaders.push(next);
+                end = world.now + nanos(timeout * 25);
+            }
+            world.now >= end || leaders.len() > voters.len()
         })?;
+        for process in self.members.iter_mut().filter_map(|it| it.process.as_mut()) {
+            process.replica.set_placement(PlacementPolicy::default());
+        }
+        voters.iter().for_each(|seat| self.set_disturbed(Cause::Priority, *seat, false));
         leadership::check_rests(&leaders)?;
         self.network.heal();
         self.come_to_rest("the members are close again")

@@ -30,7 +30,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 const WRITES_TO_GROW: usize = 14;
 /// A leader that is cut off may have sent its removal only to a member that never wins an election.
 /// After so many attempts in a row, the next one is not disturbed.
-const LOST_REMOVALS_MAX: usize = 20;
+const LOST_REMOVALS_MAX: usize = 3;
 
 impl CoreWorld {
     /// Heals, demands progress, and judges.
@@ -82,6 +82,11 @@ impl CoreWorld {
         for member in self.members.iter().filter(|m| m.standing == Standing::Removed) {
             self.consensus.left(member.id())?;
         }
+        self.check_history()
+    }
+
+    /// Compares all responses with the committed log.
+    pub(super) fn check_history(&mut self) -> Verdict {
         let founders = Vec::new();
         self.members.iter().for_each(|member| self.skew.note(&member.clock, self.now));
         let applied_at = self.consensus.applied_at();
@@ -119,6 +124,7 @@ impl CoreWorld {
         if self.swarm.is_fast() {
             self.answer_promptly()?;
         }
+        self.complete_upgrade()?;
         self.wait_for_leader()?;
         self.fail_over()?;
         self.grow()?;
@@ -126,16 +132,19 @@ impl CoreWorld {
         self.repair()?;
         self.outvote()?;
         self.diverge()?;
-        self.shrink()?;
-        self.compact_all()?;
-        self.force_copy()?;
-        self.apply_slowly()?;
-        self.flood()?;
         // Without pre-vote, the follower's higher term deposes the leader when the link returns.
         if self.swarm.is_fast() && self.swarm.knobs.pre_vote {
             self.keep_leader()?;
         }
         self.place_leader()?;
+        self.transfer_leases()?;
+        self.remove_strictly()?;
+        self.shrink()?;
+        self.repair_copy()?;
+        self.compact_all()?;
+        self.force_copy()?;
+        self.apply_slowly()?;
+        self.flood()?;
         self.restart_after_replacement()
     }
 
@@ -232,7 +241,8 @@ impl CoreWorld {
         let mut voters = self.settled_seats();
         let is_whole =
             self.members.iter().all(|m| !m.disk.is_damaged() && !m.standing.leaves_a_gap());
-        let is_enough = voters.len() >= 3 && voters.len() == self.members_now().len();
+        let listed = self.members_now().iter().filter(|(_, is_learner)| !is_learner).count();
+        let is_enough = voters.len() >= 3 && voters.len() == listed;
         voters.retain(|seat| *seat != leader);
         let wanted = self.chance.per_mille(500) && is_whole && is_enough;
         wanted.then(|| self.chance.pick(&voters))

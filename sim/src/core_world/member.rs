@@ -13,6 +13,7 @@ use quorra_core::store::membership::Member as Identity;
 use super::clock::Clock;
 use crate::chance::Chance;
 use crate::check::inherited_leases::InheritedLeases;
+use crate::check::steps::Steps;
 use crate::disk::Disk;
 pub(crate) use crate::member::{Standing, bootstrap, options, recover};
 use crate::world::Handicap;
@@ -41,6 +42,7 @@ pub(crate) struct Process {
     /// Another member told it the cluster's time in an earlier turn.
     pub(crate) knows_time: bool,
     pub(crate) leases: InheritedLeases,
+    pub(crate) steps: Steps,
     /// The IDs of all disk reads that it has requested.
     pub(crate) reads: BTreeSet<u64>,
 }

@@ -85,6 +85,7 @@ impl CoreWorld {
     /// Whether the cluster can spare nobody for now: somebody's disk is lost, damaged or rolled back.
     pub(super) fn is_impaired(&self) -> bool {
         self.is_replacing()
+            || self.is_overwhelmed
             || self.shared.rolled_back.is_some()
             || self.members.iter().any(|member| member.disk.is_damaged())
     }

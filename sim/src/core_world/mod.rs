@@ -17,6 +17,7 @@ mod backups;
 mod claims;
 mod clients;
 mod connections;
+mod disaster;
 mod divergence;
 mod effects;
 mod event;
@@ -31,6 +32,7 @@ mod moments;
 mod nemesis;
 mod process;
 mod promotion;
+mod quorums;
 mod replacement;
 mod scenes;
 mod slow_apply;
@@ -105,6 +107,8 @@ pub struct CoreWorld {
     chance: Chance,
     /// Faults strike and clients ask.
     troubled: bool,
+    /// See `disaster`.
+    is_overwhelmed: bool,
     /// The next bad moment comes for sure, also when the trouble is over.
     jinx: bool,
     /// Other faults wait while it is on.
@@ -132,7 +136,7 @@ impl CoreWorld {
     /// The world of a seed, changed as the case says.
     #[must_use]
     pub fn of_case(seed: u64, plant: Option<Plant>, case: &Case, trace: Trace) -> Self {
-        let (swarm, mut chance) = case.draw(seed, |_| {});
+        let (swarm, mut chance) = case.draw(seed, |swarm| add_learner(seed, swarm));
         let identities: Vec<Identity> = (0..swarm.voters + swarm.spares).map(identity).collect();
         let founders = identities[..swarm.voters].to_vec();
         let ids: Vec<MemberId> = founders.iter().map(|m| m.id).collect();
@@ -168,6 +172,7 @@ impl CoreWorld {
                 chance.fork(),
             ),
             troubled: true,
+            is_overwhelmed: false,
             jinx: false,
             figure_8: None,
             divergence: None,
@@ -200,7 +205,7 @@ impl CoreWorld {
         world::nemesis::begin(self);
         let end = nanos(self.swarm.trouble);
         self.run_until(|world| world.now >= end)?;
-        self.finish()
+        if self.draws_disaster() { self.suffer_disaster() } else { self.finish() }
     }
 
     /// Handles events until the condition holds.
@@ -253,6 +258,15 @@ impl CoreWorld {
     }
 }
 
+/// Where no operator changes the members, many clusters get one learner for the whole run.
+fn add_learner(seed: u64, swarm: &mut Swarm) {
+    // The limits of a rollback are computed for the initial members.
+    let excluded = [Fault::Membership, Fault::RolledBackDirectory, Fault::EmptiedDirectory];
+    if !excluded.into_iter().any(|it| swarm.draws(it)) && Chance::new(!seed).per_mille(400) {
+        swarm.spares = 1;
+    }
+}
+
 fn make_member(
     seat: usize,
     identity: Identity,
@@ -265,9 +279,14 @@ fn make_member(
     let disk = Disk::new(condition, chance.fork());
     let clock = Clock::new(chance.between(slow, fast));
     let is_hasty = plant == Some(Plant::HastyClocks);
+    let standing = match swarm.draws(Fault::Membership) {
+        _ if seat < swarm.voters => Standing::Member,
+        false if seat == swarm.voters => Standing::Successor,
+        _ => Standing::Spare,
+    };
     Member {
-        identity,
-        standing: if seat < swarm.voters { Standing::Member } else { Standing::Spare },
+        identity: Identity { is_learner: standing == Standing::Successor, ..identity },
+        standing,
         disk,
         clock: if is_hasty { clock.hasty() } else { clock },
         incarnation: 0,

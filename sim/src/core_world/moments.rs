@@ -113,7 +113,7 @@ impl CoreWorld {
         }
     }
 
-    /// A leader has put the end of leases into its log: whoever asks now to keep them alive comes too late.
+    /// Sends a keep-alive for a lease whose expiry or checkpoint the leader has just proposed.
     pub(super) fn on_proposals(&mut self, seat: usize, from: Index) {
         if !(self.troubled && self.workload.has_leases()) {
             return;
@@ -124,6 +124,9 @@ impl CoreWorld {
         let ended: Vec<LeaseId> = bodies
             .filter_map(|command| match command.body {
                 Body::LeaseRevoke { lease, expired: Some(_) } => Some(lease),
+                Body::LeaseCheckpoint(batch) if self.chance.per_mille(500) => {
+                    Some(batch.iter().find(|it| it.remaining > 0)?.lease)
+                }
                 _ => None,
             })
             .collect();

@@ -47,6 +47,7 @@ impl CoreWorld {
             votes: false,
             knows_time: false,
             leases: Default::default(),
+            steps: Default::default(),
             reads: Default::default(),
         });
         if self.troubled && self.swarm.draws(Fault::Kill) && self.chance.per_mille(100) {
@@ -81,6 +82,7 @@ impl CoreWorld {
                 let peer = &mut self.members[other];
                 if let Some(process) = peer.process.as_mut().filter(|_| how == Crash::Process) {
                     process.replica.note_peer_exit(peer.clock.read(self.now).monotonic, id);
+                    process.steps.on_peer_exit(id);
                 }
             }
         }
@@ -141,14 +143,17 @@ impl CoreWorld {
         let told_by: Vec<MemberId> = inputs.iter().filter_map(tells_time).collect();
         let mut effects = Effects::new();
         let before = (process.replica.raft().hard_state(), process.replica.raft().last());
+        let newest = self.consensus.ledger().keys().next_back().copied().unwrap_or_default();
+        process.steps.begin_turn(now, newest);
         for input in inputs {
             if let Some(timeline) = &mut self.trace.timeline {
                 timeline.input(self.now, seat, process.replica.id(), &input);
             }
             self.doomed.extend(process.dooms(&input, self.swarm.knobs.quota_bytes));
             process.leases.on_input(&input);
-            process.replica.step(now, input, &mut effects);
+            process.steps.step(&mut process.replica, now, input, &mut effects)?;
         }
+        process.steps.end_turn(&process.replica)?;
         process.leases.after_turn(seat, &process.replica, now.monotonic)?;
         if !self.troubled {
             // A leadership transfer holds proposals back for an election timeout.
@@ -166,6 +171,10 @@ impl CoreWorld {
             process.replica.check();
         }
         let dies_after = process.handicap.dies_after.take();
+        if dies_after.is_some() {
+            // No other member may ever apply what this one is about to acknowledge.
+            processes::observe(self, seat)?;
+        }
         self.perform(seat, effects, dies_after)?;
         if is_older {
             self.on_replacement(seat);

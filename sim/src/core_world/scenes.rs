@@ -4,6 +4,7 @@
 //! Each begins and ends with a cluster at rest. Nothing is forced on a member: links are cut,
 //! processes end, clients ask, and the checkers judge as ever.
 
+use quorra_core::format::Level;
 use quorra_core::replica::{Effect, Effects, Input, PlacementPolicy, Read, Replica, Request};
 use quorra_core::store::command::Body;
 use quorra_core::store::v3::{DeleteRange, Interval, Range, Write};
@@ -24,12 +25,21 @@ const REPORTED: u64 = 2_000_000_000;
 /// Four messages of 5 ms, a few syncs of 2 ms and some turns, in nanoseconds.
 const PROMPT: u64 = 35_000_000;
 /// The mark on disk is up to date after this time without writes, in nanoseconds.
-const MARKED: u64 = 1_400_000_000;
+pub(super) const MARKED: u64 = 1_400_000_000;
 
 impl CoreWorld {
     /// In some worlds that can do without a member: the leader, and a follower.
     pub(super) fn cast(&mut self, scene: &'static str) -> Option<(usize, usize)> {
-        let leader = self.leader().filter(|_| self.chance.per_mille(300))?;
+        self.cast_often(scene, 300)
+    }
+
+    /// The same, in half of this share of those worlds.
+    pub(super) fn cast_often(
+        &mut self,
+        scene: &'static str,
+        per_mille: u64,
+    ) -> Option<(usize, usize)> {
+        let leader = self.leader().filter(|_| self.chance.per_mille(per_mille))?;
         let follower = self.follower_to_spare(leader)?;
         self.trace.record(self.now, &Step::Phase(scene));
         Some((leader, follower))
@@ -57,6 +67,26 @@ impl CoreWorld {
             })?;
         }
         self.come_to_rest("a member was asked")
+    }
+
+    /// The members of an older version are upgraded one by one, and the upgrade is finalized at its deadline.
+    pub(super) fn complete_upgrade(&mut self) -> Verdict {
+        if !self.versions.is_counting_down() || self.is_impaired() {
+            return Ok(());
+        }
+        self.trace.record(self.now, &Step::Phase("the upgrade is completed"));
+        for seat in 0..self.members.len() {
+            self.versions.install_current(seat);
+            if self.members[seat]
+                .replica()
+                .is_some_and(|it| it.levels().supported() < Level::CURRENT)
+            {
+                self.crash(seat, Crash::Process);
+                self.start(seat)?;
+                self.come_to_rest("a member was upgraded")?;
+            }
+        }
+        Ok(())
     }
 
     /// A write that arrives while there is no leader completes soon after the election.

@@ -63,7 +63,9 @@ impl Fleet {
                 self.machines[seat].hung.1.push(event);
                 return Ok(());
             }
-            Planned::Strike(fault) if self.troubled => self.before_strike(fault),
+            Planned::Strike(fault) | Planned::Aimed(fault, _) if self.troubled => {
+                self.before_strike(fault);
+            }
             _ => {}
         }
         world::happen(self, event)

@@ -5,7 +5,7 @@
 //! history until it has applied an entry of its leader's term, and then gets the one that its state names.
 //!
 //! Raft promises nothing once two directories have had one member ID, so that ends a history's checker.
-//! Durability and the members' own invariants are checked with or without a history.
+//! Durability, the states of `followers` and the members' own invariants are checked with or without a history.
 
 use std::collections::BTreeMap;
 
@@ -14,6 +14,7 @@ use quorra_core::identity::{ClusterId, MemberId};
 use quorra_core::replica::Replica;
 
 use super::Fleet;
+use super::followers::Followers;
 use super::preconditions::Preconditions;
 use crate::check::Verdict;
 use crate::check::consensus::Consensus;
@@ -34,6 +35,7 @@ pub(crate) struct Histories {
     /// No directory gets a history.
     are_ignored: bool,
     all: Vec<History>,
+    followers: Followers,
     named: BTreeMap<HistoryId, usize>,
     first_cluster: Option<ClusterId>,
     /// The checker of directories without a history. It stays empty.
@@ -111,7 +113,7 @@ impl Fleet {
 
     /// Runs the common checks on a member that has started or taken its inputs.
     pub(super) fn observe(&mut self, seat: usize) -> Verdict {
-        self.begin_record(seat);
+        self.begin_record(seat)?;
         if !self.histories.are_ignored
             && let Some(name) = self.machines[seat].replica().and_then(current_history)
         {
@@ -125,6 +127,9 @@ impl Fleet {
             for voter in &replica.raft().configuration().voters {
                 shared.durability.excuse_acknowledgements(*voter);
             }
+        }
+        if self.histories.has_forked && !self.histories.are_ignored {
+            self.histories.followers.observe(seat, replica)?;
         }
         if let Some(history) = machine.history {
             self.histories.all[history]

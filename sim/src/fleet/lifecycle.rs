@@ -19,7 +19,7 @@ use crate::disk::{Crash, Disk};
 use crate::member::{self, Standing, StartError, identity};
 use crate::options::Plant;
 use crate::wires::Owner;
-use crate::world::{Planned, Shared, World, disks, processes};
+use crate::world::{Planned, Shared, World, disks, moments, processes};
 
 /// The progress of a start, for the workload that has given it its flags.
 #[derive(Debug)]
@@ -169,6 +169,9 @@ impl Fleet {
             (self.machines[seat].history, self.histories.has_forked) = (None, true);
         }
         self.report_launch(seat, Launch::Took(step, first));
+        if step != Step::Resume {
+            moments::at_step(self, seat);
+        }
         processes::check_recovery(self, seat, step == Step::Force, |disk| {
             member::run_recovery(disk, recovery).inspect(|_| disk.establish(false))
         })

@@ -10,7 +10,7 @@
 //! | `starting`, `record_writer` | the production start procedure, and the files that steer it |
 //! | `process`, `turn` | the event loop in production's order, and every action of a host |
 //! | `faults`, `causes` | the faults, and what they explain; [`crate::exclusions`] lists what each workload leaves out |
-//! | `histories`, `preconditions`, `backups`, `restores`, `doctor`, `warnings` | the common checks |
+//! | `histories`, `followers`, `preconditions`, `drills`, `backups`, `restores`, `doctor`, `warnings` | the common checks |
 //! | `go_client` | a client with the rules of etcd's Go client for endpoints and retries |
 //! | `calls`, `waiting` | single requests, and workloads that have madsim tasks |
 
@@ -19,7 +19,10 @@ pub(crate) mod calls;
 mod causes;
 #[cfg(madsim)]
 pub(crate) mod doctor;
+#[cfg(madsim)]
+pub(crate) mod drills;
 mod faults;
+mod followers;
 #[cfg(madsim)]
 pub(crate) mod go_client;
 mod histories;

@@ -3,11 +3,13 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use quorra_core::history::HistoryId;
 use quorra_net::arbitration::{Record, RecordStore};
 use quorra_net::procedures::start::records;
 
 use super::{Event, Fleet, SECOND};
 use crate::chance::nanos;
+use crate::check::{Rule, Verdict};
 use crate::disk::Crash;
 use crate::disk::directory::LentDisk;
 
@@ -24,11 +26,13 @@ struct Newest {
     is_pending: bool,
     /// No write is scheduled for it yet.
     is_new: bool,
+    /// The host was withdrawn when this record was last checked.
+    was_withdrawn: bool,
 }
 
 impl RecordWriter {
     pub(super) fn new(record: Record) -> Self {
-        Self(Rc::new(RefCell::new(Newest { record, is_pending: false, is_new: false })))
+        Self(Rc::new(RefCell::new(Newest { record, ..Newest::default() })))
     }
 
     pub(crate) fn has_yielded(&self) -> bool {
@@ -38,19 +42,34 @@ impl RecordWriter {
 
 impl RecordStore for RecordWriter {
     fn store(&mut self, record: &Record) {
-        self.0.replace(Newest { record: record.clone(), is_pending: true, is_new: true });
+        self.0.replace(Newest {
+            record: record.clone(),
+            is_pending: true,
+            is_new: true,
+            was_withdrawn: false,
+        });
     }
 }
 
 impl Fleet {
-    /// Schedules the write of a record that the host has just handed over.
-    pub(super) fn begin_record(&mut self, seat: usize) {
+    /// Schedules the write of a record that the host has just handed over. If the member serves no
+    /// clients, the record must say so, or a restart would forget that.
+    pub(super) fn begin_record(&mut self, seat: usize) -> Verdict {
         let machine = &self.machines[seat];
         if std::mem::take(&mut machine.record.0.borrow_mut().is_new) {
             let (low, high) = machine.disk.condition.latency;
             let done = self.now + nanos(self.chance.time(low, high));
             self.queue.push(done, Event::RecordDone(seat, machine.incarnation));
         }
+        let is_withdrawn = machine.process.as_ref().is_some_and(|it| it.host.is_withdrawn());
+        let newest = &mut *machine.record.0.borrow_mut();
+        if std::mem::replace(&mut newest.was_withdrawn, is_withdrawn) || !is_withdrawn {
+            return Ok(());
+        }
+        // Any unknown history will do: only the record of a withdrawn member lets it leave.
+        Rule::OneStore.require(newest.record.may_leave_for(HistoryId(0)), || {
+            format!("m{seat} stops serving because of another history, and does not store that")
+        })
     }
 
     pub(super) fn on_record_done(&mut self, seat: usize, incarnation: u64) {

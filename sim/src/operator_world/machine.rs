@@ -93,6 +93,7 @@ impl OperatorWorld {
     /// This directory is no longer the machine's.
     fn forget_directory(&mut self, at: usize, old: Disk) -> Verdict {
         self.check_export(at, old)?;
+        self.late_restores.replace(at, None);
         let service = &mut self.services[at];
         if service.id.take().is_some() {
             self.fleet.trace.record(self.fleet.now, &Step::Wiped { seat: at });

@@ -16,6 +16,7 @@ mod clients;
 mod commands;
 mod finale;
 pub(crate) mod intent;
+mod late_restores;
 mod ledger;
 mod link;
 mod machine;
@@ -51,6 +52,7 @@ use crate::trace::Trace;
 use availability::Availability;
 use commands::Run;
 use intent::Command;
+use late_restores::LateRestores;
 use ledger::Ledger;
 use link::Mailbox;
 use one_store::Meetings;
@@ -111,6 +113,7 @@ pub(crate) struct OperatorWorld {
     pub(crate) runs: Vec<Run>,
     ledger: Ledger,
     meetings: Meetings,
+    late_restores: LateRestores,
     availability: Availability,
     /// The operator has used `--overrule-history`.
     has_overruled: bool,
@@ -177,6 +180,7 @@ impl OperatorWorld {
             runs: Vec::new(),
             ledger: Ledger::default(),
             meetings: Meetings::default(),
+            late_restores: LateRestores::default(),
             availability: Availability::default(),
             has_overruled: false,
             snapshot: None,
@@ -243,6 +247,9 @@ impl OperatorWorld {
             service.activity = None;
         }
         service.history = replica.state().history().map(|it| it.id).or(service.history);
+        let is_named =
+            service.history_flags.join.is_some() || self.deployment.begins_with_previous_version;
+        self.late_restores.observe(self.fleet.now, at, replica, is_named)?;
         self.ledger.note_members(replica.state(), service.seen);
         if self.follows_writes {
             self.ledger.observe(self.fleet.now, at, replica.state(), &mut service.seen)?;
@@ -323,7 +330,7 @@ impl Waiting for OperatorWorld {
 /// Makes a swarm fit this world. Keys are never compacted, so that each state lists all its writes.
 fn adapt(swarm: &mut Swarm, chance: &mut Chance) {
     let ms = Duration::from_millis;
-    swarm.voters = chance.pick(&[1, 3, 3, 3, 3, 5]);
+    swarm.voters = chance.pick(&[1, 3, 3, 3, 4, 4, 5]);
     (swarm.clients, swarm.think_max) = (2, chance.pick(&[ms(200), ms(600)]));
     swarm.trouble = chance.time(ms(4_000), ms(25_000));
     exclusions::draw_sparse_faults(World::Operator, swarm, chance);

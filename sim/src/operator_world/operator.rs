@@ -102,6 +102,7 @@ impl OperatorWorld {
             Action::Force => self.force_one(victim).await,
             Action::LeaveForceFlag => self.leave_force_flag(victim).await,
             Action::ResetFirst => self.reset_first().await,
+            Action::Restore if self.fleet.chance.per_mille(200) => self.restore_twice().await,
             Action::Restore => self.restore().await,
             Action::ChangeVersion => self.change_version().await,
             Action::DamageFile => match self.fleet.chance.index(3) {
@@ -141,7 +142,7 @@ impl OperatorWorld {
             return self.deploy_with_stale_directory().await;
         }
         let may_wait = !self.deployment.requires_all_members && self.fleet.chance.per_mille(400);
-        let unstarted = if may_wait { self.fleet.chance.index(count / 2 + 1) } else { 0 };
+        let unstarted = if may_wait { self.fleet.chance.index(count.div_ceil(2)) } else { 0 };
         (0..count - unstarted).for_each(|at| self.enable(at, SECOND));
         if self.fleet.chance.per_mille(900) {
             self.wait_until(15 * SECOND, |world| world.ledger.writes_held(0) > 2).await?;

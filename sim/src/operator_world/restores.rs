@@ -8,6 +8,7 @@ use quorra_core::replica::Bootstrap;
 use quorra_net::procedures::{RunningCluster, may_restore_if_new, restored_id};
 
 use super::intent::Intent;
+use super::late_restores::AFTERMATH;
 use super::settings::Listing;
 use super::{CLONE, MACHINES, MILLISECOND, OperatorWorld, SECOND};
 use crate::check::{Rule, Verdict, Violation};
@@ -69,6 +70,7 @@ impl OperatorWorld {
             (Some(first.member), Some(Activity::Restore));
         self.fleet.histories.has_forked = true;
         self.fleet.assign(at, first);
+        self.late_restores.replace(at, Some(self.fleet.now));
         self.ledger.restored(at, began, &state);
         Ok(())
     }
@@ -84,6 +86,36 @@ impl OperatorWorld {
             format!("m{CLONE} takes a part of a restored directory for a new one")
         })?;
         self.wipe(CLONE)
+    }
+
+    /// Restores a snapshot on a bare quorum, and later restores it again. The second restore misses a minority,
+    /// and begins with the hosts that have never run the first one's history.
+    pub(super) async fn restore_twice(&mut self) -> Verdict {
+        let Some(file) = self.snapshot.clone() else { return Ok(()) };
+        self.fleet.trace.count("repeated restores");
+        let mut machines = self.wanted.clone();
+        self.fleet.chance.shuffle(&mut machines);
+        let quorum = machines.len() / 2 + 1;
+        for is_repeated in [false, true] {
+            (0..MACHINES).for_each(|at| self.disable(at));
+            if is_repeated {
+                self.wait(AFTERMATH + SECOND).await?;
+                machines.reverse();
+                machines[quorum..].iter().for_each(|at| self.enable(*at, 0));
+            }
+            let began = self.fleet.now;
+            for &at in &machines[..quorum] {
+                self.wipe(at)?;
+                self.services[at].listing = Listing::Wanted;
+                self.restore_onto(at, file.clone(), began)?;
+                self.enable(at, 0);
+                self.wait(if is_repeated { 3 * SECOND } else { 0 }).await?;
+            }
+            let first = machines[0];
+            self.wait_until(5 * SECOND, |world| world.services[first].history.is_some()).await?;
+            self.pause(SECOND).await?;
+        }
+        Ok(())
     }
 
     /// Restores a snapshot on one machine after the other. One may be missed, and keep its old data.

@@ -4,7 +4,7 @@
 
 pub(crate) mod disks;
 pub(crate) mod idle;
-mod moments;
+pub(crate) mod moments;
 pub(crate) mod nemesis;
 pub(crate) mod processes;
 pub(crate) mod slow_disks;
@@ -42,6 +42,8 @@ pub(crate) enum Planned {
     /// A disk lane has finished its work.
     LaneDone(usize, u64, Lane),
     Strike(Fault),
+    /// A fault strikes this member, which has just taken a step of a protocol.
+    Aimed(Fault, usize),
     /// A directory is replaced by an older copy, if the cluster can tolerate that by now.
     Rollback(Box<Rollback>),
     /// The network heals.
@@ -73,6 +75,10 @@ pub(crate) struct Shared {
     pub(crate) rolled_back: Option<usize>,
     /// The next member that reaches one of these moments crashes.
     bad_moments: BTreeSet<Rare>,
+    /// How many faults were aimed at steps.
+    aimed: usize,
+    /// The members that have ever known that the other voters are a quorum.
+    dispensable: BTreeSet<MemberId>,
     seen: BTreeMap<usize, processes::Seen>,
     /// The newest entry that any member has applied, for each history.
     applied: BTreeMap<usize, Index>,
@@ -109,7 +115,12 @@ impl Shared {
     /// Whether the newest process in this seat has installed a snapshot. It cannot know the results of
     /// the writes in that, so their calls wait for their timeout.
     pub(crate) fn has_installed(&self, seat: usize) -> bool {
-        self.seen.get(&seat).is_some_and(|seen| seen.has_installed)
+        self.seen.get(&seat).is_some_and(|seen| seen.installations > 0)
+    }
+
+    /// How many snapshots that process has installed.
+    pub(crate) fn installations(&self, seat: usize) -> u64 {
+        self.seen.get(&seat).map_or(0, |seen| seen.installations)
     }
 
     /// Whether the newest process in this seat was asked to stop.
@@ -305,6 +316,7 @@ pub(crate) fn happen(world: &mut impl World, event: Planned) -> Verdict {
             disks::on_lane_done(world, seat, incarnation, lane)?;
         }
         Planned::Strike(fault) => nemesis::on_strike(world, fault),
+        Planned::Aimed(fault, seat) => nemesis::on_aimed(world, fault, seat),
         Planned::Rollback(rollback) => nemesis::on_rollback(world, rollback)?,
         Planned::Heal if world.is_staging() => {}
         Planned::Heal => world.stage().network.heal(),

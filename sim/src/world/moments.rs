@@ -1,6 +1,7 @@
-//! Crashes that wait for a member to reach a critical moment.
+//! Faults that wait for a member to reach a critical moment.
 
 use super::{Planned, World};
+use crate::chance::nanos;
 use crate::coverage::Rare;
 use crate::faults::Fault;
 
@@ -13,5 +14,27 @@ pub(super) fn at_moment(world: &mut impl World, seat: usize, moment: Rare, withi
         stage.trace.strike(Fault::BadMoment);
         let (time, incarnation) = (stage.now + stage.chance.between(0, within), member.incarnation);
         world.schedule(time, Planned::Crash(seat, incarnation));
+    }
+}
+
+/// The faults that can be aimed at one member.
+const AIMED: [Fault; 8] = {
+    use Fault::{FailedSync, FullDisk, Kill, Partition, Pause, Reset, SlowDisk, SlowLink};
+    [Kill, Pause, Partition, SlowLink, Reset, SlowDisk, FullDisk, FailedSync]
+};
+/// Each of these faults causes more steps, so a run has a limit.
+const AIMED_MAX: usize = 4;
+
+/// A member has taken a step of an election, a transfer, a membership change or a start. One of the seed's
+/// faults may strike it within the next round trip.
+pub(crate) fn at_step(world: &mut impl World, seat: usize) {
+    let stage = world.stage();
+    let faults = Vec::from_iter(AIMED.into_iter().filter(|it| stage.swarm.draws(*it)));
+    let may_strike = stage.troubled && !faults.is_empty() && stage.shared.aimed < AIMED_MAX;
+    if may_strike && stage.chance.per_mille(60) {
+        stage.shared.aimed += 1;
+        let delay = stage.chance.between(0, 2 * nanos(stage.swarm.weather.delay.1));
+        let (time, fault) = (stage.now + delay, stage.chance.pick(&faults));
+        world.schedule(time, Planned::Aimed(fault, seat));
     }
 }

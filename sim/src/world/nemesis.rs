@@ -72,10 +72,22 @@ pub(crate) fn strike_any(world: &mut impl World, fault: Fault) {
     if running.is_empty() || world.is_staging() {
         return;
     }
+    let victim = world.stage().chance.pick(&running);
+    strike_at(world, fault, victim, &running);
+}
+
+pub(super) fn on_aimed(world: &mut impl World, fault: Fault, victim: usize) {
+    let running = world.running();
+    if world.stage().troubled && running.contains(&victim) && !world.is_staging() {
+        world.stage().trace.count("faults aimed at a step");
+        strike_at(world, fault, victim, &running);
+    }
+}
+
+fn strike_at(world: &mut impl World, fault: Fault, victim: usize, running: &[usize]) {
     let stage = world.stage();
-    let victim = stage.chance.pick(&running);
     stage.trace.record(stage.now, &Step::Struck(fault));
-    if strike(world, fault, victim, &running) {
+    if strike(world, fault, victim, running) {
         world.stage().trace.strike(fault);
     }
     disturbances::survey(world);

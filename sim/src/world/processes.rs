@@ -1,5 +1,7 @@
 //! The checks and records around a process: at its start, after each turn, and at its end.
 
+use std::time::Duration;
+
 use quorra_core::raft::{Index, Notice};
 use quorra_core::replica::{Options, RecoveryError, Replica, StopReason};
 
@@ -34,7 +36,7 @@ pub(super) struct Seen {
     awaits_peer: bool,
     pub(super) activity: Activity,
     pub(super) is_stopping: bool,
-    pub(super) has_installed: bool,
+    pub(super) installations: u64,
 }
 
 /// Recovers a replica from a member's disk. Returns none if the member rightly does not start.
@@ -89,6 +91,11 @@ pub(crate) fn check_recovery(
     let step = Step::Started { seat, incarnation, applied: applied.0, last, repairs };
     stage.trace.record(stage.now, &step);
     Rule::Starts.require(was_damaged || !repairs, || format!("m{seat} sets intact files aside"))?;
+    if repairs {
+        Rule::LastCopy.require(stage.shared.dispensable.contains(&id), || {
+            format!("m{seat} repairs itself, although the other voters have never been a quorum")
+        })?;
+    }
     stage.shared.durability.started(&replica, disk.may_have_lost() || is_forced)?;
     // An initial member belongs to its cluster from the first entry on, however late it starts.
     let joined = member.history.filter(|_| !member.founder);
@@ -156,6 +163,9 @@ fn check_view(world: &mut impl World, seat: usize) -> Verdict {
     }
     let (seen, raft) = (stage.shared.seen.entry(seat).or_default(), replica.raft());
     seen.activity.turns += 1;
+    if raft.configuration().voters.len() > 2 || raft.configuration().learners.contains(&member.id) {
+        stage.shared.dispensable.insert(member.id);
+    }
     let view = member::view(replica, seen.compared);
     let (commit, applied) = (view.commit_index.0, view.applied_index.0);
     let hash = view.state_hash.map_or(0, |(_, hash)| hash);
@@ -165,7 +175,8 @@ fn check_view(world: &mut impl World, seat: usize) -> Verdict {
         stage.trace.sometimes(Rare::TwoLeaders);
     }
     if member.history.is_some() {
-        stage.versions.observe(seat, replica)?;
+        let fastest_time = Duration::from_nanos(stage.now / 1_000 * stage.swarm.clock_speed.1);
+        stage.versions.observe(seat, replica, fastest_time)?;
         stage.consensus.shows(stage.now, member.id, view, |index| raft.entry(index))?;
     } else {
         Rule::SameEntries.excuse();
@@ -173,7 +184,7 @@ fn check_view(world: &mut impl World, seat: usize) -> Verdict {
     stage.shared.durability.shows(replica, view.applied_index)?;
     if view.base_index > seen.applied && view.applied_index >= view.base_index {
         stage.trace.sometimes(Rare::SnapshotInstalled);
-        (seen.has_loaded, seen.has_installed) = (true, true);
+        (seen.has_loaded, seen.installations) = (true, seen.installations + 1);
     }
     seen.applied = view.applied_index;
     let Some((compared, _)) = view.state_hash else { return Ok(()) };
@@ -192,6 +203,7 @@ fn check_view(world: &mut impl World, seat: usize) -> Verdict {
         && !is_first
         && replica.has_caught_up()
     {
+        moments::at_step(world, seat);
         moments::at_moment(world, seat, Rare::CrashAfterMembershipChange, CHANGE_TIME);
     }
     Ok(())
@@ -203,6 +215,7 @@ pub(crate) fn on_notice(world: &mut impl World, seat: usize, notice: Notice) -> 
     stage.trace.record(stage.now, &Step::Notice { seat, notice });
     let now = stage.now;
     match notice {
+        Notice::Role { .. } | Notice::Leader { .. } => moments::at_step(world, seat),
         Notice::TimeForgotten => stage.skew.counts(stage.now),
         Notice::SteppedDown { .. } => stage.trace.sometimes(Rare::SteppedDown),
         Notice::Repaired => {
@@ -246,6 +259,7 @@ pub(crate) fn ask_to_stop(world: &mut impl World, seat: usize) {
     world.stage().shared.seen.entry(seat).or_default().is_stopping = true;
     world.disturb(Cause::Down, seat);
     world.signal(seat, Signal::Stop);
+    moments::at_step(world, seat);
 }
 
 /// A member exits of its own accord.

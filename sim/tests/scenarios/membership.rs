@@ -74,3 +74,20 @@ fn a_new_member_with_a_snapshot_and_an_empty_wal_skips_no_entry() {
         s.expect(at, "key", &at.to_string());
     }
 }
+
+/// The log begins with a configuration in which the first initial member is the only voter.
+#[test]
+fn an_initial_member_that_joins_late_does_not_depose_the_leader() {
+    for late in 0..3 {
+        let mut s = Scenario::new(3);
+        s.knobs().pre_vote = false;
+        (0..3).filter(|at| *at != late).for_each(|at| s.restart(at));
+        let leader = s.leader();
+        s.put(leader, "key", "value");
+        let term = s.replica(leader).map(|it| it.raft().term());
+        s.set(late, Flag::Existing);
+        s.restart(late);
+        s.expect(late, "key", "value");
+        assert_eq!(s.replica(leader).map(|it| it.raft().term()), term);
+    }
+}

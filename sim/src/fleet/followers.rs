@@ -1,0 +1,41 @@
+//! Compares the states of members that follow one leader, whichever history they are thought to have.
+//!
+//! A command names the member, the start and the time that proposed it. So two members that have applied the
+//! same command at the same place in their logs must hold the same state, also after a fork.
+
+use std::collections::BTreeMap;
+
+use quorra_core::raft::{EntryKind, Index, Term};
+use quorra_core::replica::Replica;
+
+use crate::check::{Rule, Verdict};
+
+/// The index, the term and the checksum of an entry.
+type EntryId = (Index, Term, u32);
+
+#[derive(Default)]
+pub(super) struct Followers {
+    /// The state hash after each entry, and the seat that showed it first.
+    hashes: BTreeMap<EntryId, (u64, usize)>,
+    /// The last entry that was compared for each seat.
+    compared: BTreeMap<usize, EntryId>,
+}
+
+impl Followers {
+    pub(super) fn observe(&mut self, seat: usize, replica: &Replica) -> Verdict {
+        let raft = replica.raft();
+        let entry = raft.entry(replica.status().applied_index);
+        let entry = entry.filter(|it| it.kind == EntryKind::Command && raft.leader().is_some());
+        let Some(id) = entry.map(|it| (it.index, it.term, it.checksum)) else { return Ok(()) };
+        if self.compared.insert(seat, id) == Some(id) || id.1 != raft.term() {
+            return Ok(());
+        }
+        let Some((index, hash)) = replica.state_hash() else { return Ok(()) };
+        let (first, other) = *self.hashes.entry(id).or_insert((hash, seat));
+        Rule::SameState.require(first == hash, || {
+            format!(
+                "m{seat} and m{other} follow one leader, and their states differ at entry {index}"
+            )
+        })
+    }
+}

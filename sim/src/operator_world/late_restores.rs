@@ -1,0 +1,68 @@
+//! When a restored member may accept a history that had begun before its restore.
+//!
+//! That is right for the last host of a slow restore, and wrong if the history lives only on hosts that the
+//! restore has missed. So a quorum must have run that history since, unless the operator has named it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorra_core::history::HistoryId;
+use quorra_core::identity::MemberId;
+use quorra_core::replica::Replica;
+
+use super::{MACHINES, SECOND};
+use crate::check::{Rule, Verdict};
+
+/// For so long after a member's last turn, its peers can still receive its messages.
+pub(super) const AFTERMATH: u64 = 7 * SECOND;
+
+#[derive(Debug, Default)]
+pub(super) struct LateRestores {
+    /// When each directory was restored, until it has a history.
+    restored: [Option<u64>; MACHINES],
+    /// When each history was first seen, and all sets of voters that it has had.
+    histories: BTreeMap<HistoryId, (u64, BTreeSet<BTreeSet<MemberId>>)>,
+    /// When each member last ran in a history. An empty directory has none, and can count for any.
+    last_turns: BTreeMap<(MemberId, Option<HistoryId>), u64>,
+}
+
+impl LateRestores {
+    /// The machine has a new directory, which was restored at this time or is empty.
+    pub(super) fn replace(&mut self, at: usize, restored: Option<u64>) {
+        self.restored[at] = restored;
+    }
+
+    /// `is_named` says that the member runs with `--join-history`, or with a version that has no histories.
+    pub(super) fn observe(
+        &mut self,
+        now: u64,
+        at: usize,
+        replica: &Replica,
+        is_named: bool,
+    ) -> Verdict {
+        let history = replica.state().history().map(|it| it.id);
+        self.restored[at].take_if(|_| is_named);
+        if history.is_none() && self.restored[at].is_some() {
+            return Ok(());
+        }
+        self.last_turns.insert((replica.id(), history), now);
+        let Some(id) = history else { return Ok(()) };
+        let (began, configurations) = self.histories.entry(id).or_insert((now, BTreeSet::new()));
+        let voters = &replica.raft().configuration().voters;
+        if !configurations.contains(voters) {
+            configurations.insert(voters.clone());
+        }
+        let Some(restored) = self.restored[at].take().filter(|it| *began + AFTERMATH < *it) else {
+            return Ok(());
+        };
+        let has_run = |voter: &&MemberId| {
+            let last = [history, None].map(|it| self.last_turns.get(&(**voter, it)));
+            **voter != replica.id()
+                && last.into_iter().flatten().any(|it| it + AFTERMATH >= restored)
+        };
+        let has_quorum =
+            configurations.iter().any(|it| it.iter().filter(has_run).count() > it.len() / 2);
+        Rule::OneHistory.require(has_quorum, || {
+            format!("m{at} was restored, and accepts an older history that has had no quorum since")
+        })
+    }
+}
