@@ -1,4 +1,4 @@
-//! Without faults, a connection with an open call must not fall silent.
+//! A connection with an open call must not fall silent.
 //!
 //! The rule counts silence, not the time that a call takes: a large response through a small window
 //! is slow, but it never stops.
@@ -12,7 +12,7 @@ use crate::wires::WireId;
 
 /// The longest silence in a fast world, in nanoseconds.
 pub(super) const FAST_SILENCE: u64 = 2_000_000_000;
-/// The same in other worlds without faults: longer than a member waits before it reports a timeout.
+/// The same in other worlds: longer than any fault, and than a member waits before it reports a timeout.
 const SLOW_SILENCE: u64 = 30_000_000_000;
 
 impl HostWorld {
@@ -47,12 +47,10 @@ impl HostWorld {
         (call, seat, wire): (usize, usize, WireId),
         since: u64,
     ) -> Verdict {
-        let hangs = self.is_undisturbed()
-            && self.fleet.now >= self.silence_ends(since)
-            && self.is_served(wire);
+        let hangs = self.fleet.now >= self.silence_ends(since) && self.is_served(wire);
         let is_excused =
             self.fleet.shared.has_installed(seat) && self.fleet.now < since + SLOW_SILENCE;
-        Rule::Answered.require(!hangs || is_excused, || {
+        Rule::Answered.require_unless(hangs && is_excused, !hangs, || {
             format!(
                 "call {call} hangs: m{seat} has sent nothing on its connection since {}",
                 Time(since)
