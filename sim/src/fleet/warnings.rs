@@ -31,7 +31,7 @@ const TABLE: &[Row] = &[
     (&["removed from the cluster"], 0, &[(Any, &[Membership, Outsider, Fork])]),
     (&["may run on a copy", "the state hash of a member differs"], 5, &[(Any, &[Fork])]),
     // A restored member that learns its history reconnects to the peers that have not confirmed it yet.
-    (&["the peer has another history"], 5, &[(Any, &[Fork, Damage]), (Own, &[Restored])]),
+    (&["needs a new handshake"], 5, &[(Any, &[Fork, Damage]), (Own, &[Restored])]),
     (&["history", "serves clients again"], 5, &[(Any, &[Fork, Damage])]),
     (&["cluster ID mismatch"], 0, &[(Any, &[Fork]), (Own, &[HostileClient])]),
     (&["cannot read a message from peer"], 0, &[(Own, &[HostileClient])]),

@@ -8,7 +8,7 @@
 //! long before it has applied the cluster key. So all connections are checked again then, and whenever
 //! either side's standing changes.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use quorra_core::format::Level;
 use quorra_core::history::{Conflict, Foundation, HistoryId, Stage, Standing};
@@ -72,12 +72,20 @@ impl Links {
             conflict => conflict.is_some(),
         };
         let foreign = self.connections.iter().filter_map(|(connection, found)| match found.role {
-            Role::Incoming(id, _) if is_foreign(*connection) => Some(id),
-            Role::Outgoing(id, _) if found.open && is_foreign(*connection) => Some(id),
+            Role::Incoming(id, _) if is_foreign(*connection) => {
+                Some((id, self.conflict(*connection)))
+            }
+            Role::Outgoing(id, _) if found.open && is_foreign(*connection) => {
+                Some((id, self.conflict(*connection)))
+            }
             _ => None,
         });
-        for id in foreign.collect::<BTreeSet<_>>() {
-            self.disconnect(now, id, "the peer has another history");
+        for (id, conflict) in foreign.collect::<BTreeMap<_, _>>() {
+            let reason = match conflict {
+                Some(Conflict::Unconfirmed) => "the restored peer needs a new handshake",
+                _ => "the peer has another history",
+            };
+            self.disconnect(now, id, reason);
         }
     }
 
