@@ -504,7 +504,7 @@ fn draw_weather(chance: &mut Chance, election_timeout: Duration) -> Weather {
     let slowest = chance.pick(&[ms(1), ms(10), election_timeout / 10, election_timeout / 4]);
     Weather {
         delay: (slowest / chance.pick(&[2, 10, 100]), slowest),
-        loss: chance.pick(&[0, 0, 10, 50, 200]),
+        loss: chance.pick(&[0, 0, 0, 0, 10, 50, 200]),
         duplicates: chance.pick(&[0, 0, 20, 200]),
         reorders: chance.per_mille(400),
         bytes_per_second: None,

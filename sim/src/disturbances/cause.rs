@@ -26,8 +26,11 @@ causes! {
     Pause,
     /// One of its links is cut or delayed, or a connection is reset or refused.
     Link,
-    /// Its network loses packets, is slow, or has little bandwidth.
+    /// For the whole time of faults, the network loses packets or has little bandwidth, or it or all disks
+    /// are slow in relation to the election timeout. A symptom with no other cause counts as excused.
     Weather,
+    /// Its network or its disk is slow enough to be reported, which explains no timeout or election.
+    Latency,
     SlowDisk,
     FullDisk,
     /// Its disk fails reads or syncs.

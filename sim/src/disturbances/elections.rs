@@ -5,7 +5,7 @@
 use quorra_core::raft::Term;
 use quorra_core::replica::LeaderReason;
 
-use super::{Cause, DELAYS, Need, Scope, has_cause, survey};
+use super::{Cause, DELAYS, Found, Need, Scope, find_cause, has_cause};
 use crate::check::view::View;
 use crate::check::{Rule, Verdict};
 use crate::world::World;
@@ -21,9 +21,11 @@ const CAMPAIGN: Need<'_> = Need {
     delay: 0,
 };
 
-/// A leader transfers leadership to a voter that reaches more members, or seems much closer to them.
-const PLACEMENT: Need<'_> =
-    Need { causes: &[(Scope::Listed, DELAYS), (Scope::Own, &[Cause::Drift])], ..CAMPAIGN };
+/// A leader transfers leadership to a voter that reaches more members.
+const PLACEMENT: Need<'_> = Need { causes: &[(Scope::Listed, DELAYS)], ..CAMPAIGN };
+/// Or to one that seems much closer to them.
+const DISTANCE: Need<'_> =
+    Need { causes: &[(Scope::Own, &[Cause::Drift, Cause::Latency])], ..CAMPAIGN };
 
 /// The elections of one history.
 #[derive(Debug, Default)]
@@ -32,8 +34,9 @@ pub(super) struct Elections {
     /// The newest leader. It may have failed since.
     pub(super) leader: Option<usize>,
     pub(super) is_open: bool,
-    /// When the open election began, and at which candidate, if no cause is known for it.
-    unexplained: Option<(u64, usize)>,
+    /// When the open election began, and at which candidate.
+    began: (u64, usize),
+    found: Found,
     /// Its first term, if [`PLACEMENT`] was met at that time.
     placement_term: Option<Term>,
 }
@@ -51,16 +54,16 @@ pub(super) fn observe(world: &mut impl World, seat: usize, view: View) -> Verdic
     }
     let ends = wins && (begins || known.is_open);
     if begins {
-        let [is_explained, may_be_placement] =
-            [CAMPAIGN, PLACEMENT].map(|need| has_cause(world, (seat, now), &need));
+        let found = find_cause(world, (seat, now), &CAMPAIGN);
+        let may_be_placement = has_cause(world, (seat, now), &PLACEMENT);
         let known = world.stage().disturbances.elections.entry(history).or_default();
         (known.is_open, known.placement_term) = (true, may_be_placement.then_some(view.term));
-        known.unexplained = (!is_explained).then_some((now, seat));
+        (known.began, known.found) = ((now, seat), found);
     }
     if !ends {
         return Ok(());
     }
-    survey(world);
+    let is_closer = has_cause(world, (seat, now), &DISTANCE) && reason == LeaderReason::Distance;
     let known = world.stage().disturbances.elections.entry(history).or_default();
     let old = known.leader.replace(seat).unwrap_or(seat);
     known.is_open = false;
@@ -68,9 +71,12 @@ pub(super) fn observe(world: &mut impl World, seat: usize, view: View) -> Verdic
     let is_placement = known.placement_term.is_some_and(|first| {
         first < view.term || matches!(reason, LeaderReason::Reach | LeaderReason::Distance)
     });
-    let unexplained = known.unexplained.take().filter(|_| !is_placement);
-    let (began, candidate) = unexplained.unwrap_or((now, seat));
-    Rule::Quiet.require_at(began, unexplained.is_none(), || {
+    if known.found == Found::OnlyWeather {
+        Rule::Quiet.excuse();
+        return Ok(());
+    }
+    let (began, candidate) = known.began;
+    Rule::Quiet.require_at(began, known.found == Found::Cause || is_placement || is_closer, || {
         format!(
             "m{candidate} begins an election, although nothing has disturbed it, its leader m{old} or a \
              quorum. Then m{seat} leads because {}",

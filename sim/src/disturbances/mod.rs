@@ -116,20 +116,44 @@ pub(crate) fn explain(
     need: &Need<'_>,
     symptom: impl FnOnce() -> String,
 ) -> Verdict {
-    let is_explained = has_cause(world, (seat, since), need);
-    need.rule.require(is_explained, || {
+    let found = find_cause(world, (seat, since), need);
+    need.rule.require_unless(found == Found::OnlyWeather, found == Found::Cause, || {
         let newest = world.stage().disturbances.describe(need);
         format!("{}. Nothing explains that. Disturbances of a fitting kind: {newest}", symptom())
     })
 }
 
+/// What explains a symptom.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Found {
+    #[default]
+    Nothing,
+    OnlyWeather,
+    Cause,
+}
+
+fn find_cause(world: &mut impl World, symptom: (usize, u64), need: &Need<'_>) -> Found {
+    survey(world);
+    if is_met(world, symptom, need, Some(Cause::Weather)) {
+        Found::Cause
+    } else if is_met(world, symptom, need, None) {
+        Found::OnlyWeather
+    } else {
+        Found::Nothing
+    }
+}
+
 /// Whether there is such a cause.
-pub(crate) fn has_cause<W: World>(
+pub(crate) fn has_cause(world: &mut impl World, symptom: (usize, u64), need: &Need<'_>) -> bool {
+    find_cause(world, symptom, need) != Found::Nothing
+}
+
+fn is_met<W: World>(
     world: &mut W,
     (seat, since): (usize, u64),
     need: &Need<'_>,
+    ignored: Option<Cause>,
 ) -> bool {
-    survey(world);
     let (stage, member) = world.at(seat);
     let (all, timeout) = (&*stage.disturbances, nanos(stage.swarm.knobs.election_timeout));
     let members = member.replica.into_iter().flat_map(|it| it.membership().members.values());
@@ -138,7 +162,7 @@ pub(crate) fn has_cause<W: World>(
     );
     let is_recent = |cause: Cause, until: Option<u64>| {
         let aftermath = cause.aftermath(timeout, W::RECONNECTION).map_or(0, |it| it + need.delay);
-        until.is_some_and(|until| since <= until + aftermath)
+        Some(cause) != ignored && until.is_some_and(|until| since <= until + aftermath)
     };
     let has_led = |at| is_recent(Cause::Down, all.records.get(&at).and_then(|it| it.led_until));
     need.causes.iter().any(|(scope, causes)| {

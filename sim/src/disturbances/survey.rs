@@ -8,6 +8,7 @@ use quorra_core::replica::Replica;
 use quorra_core::store::alarm::Kind;
 
 use super::{Cause, Causes, DELAYS, Disturbances, elections};
+use crate::chance::nanos;
 use crate::check::Verdict;
 use crate::check::view::View;
 use crate::fleet::{MILLISECOND, SECOND};
@@ -29,7 +30,8 @@ pub(super) struct Progress {
     applied: Index,
     /// How many voters and learners it knew.
     members: (usize, usize),
-    is_recovering: bool,
+    /// What explains it if the member is behind at the next survey.
+    lag_cause: Option<Cause>,
 }
 
 /// To be called before each event.
@@ -61,8 +63,12 @@ pub(crate) fn survey(world: &mut impl World) {
             all.of(seat).led_until = Some(stage.now);
         }
         let progress = &mut all.of(seat).progress;
-        causes.add_if(Cause::CatchingUp, progress.is_recovering && is_behind);
-        progress.is_recovering = DELAYS.iter().any(|it| causes.has(*it));
+        progress.lag_cause.into_iter().for_each(|cause| causes.add_if(cause, is_behind));
+        progress.lag_cause = match DELAYS.iter().any(|it| *it != Cause::Weather && causes.has(*it))
+        {
+            true => Some(Cause::CatchingUp),
+            false => causes.has(Cause::Weather).then_some(Cause::Weather),
+        };
         causes.add_if(Cause::Start, is_new);
         causes.iter().for_each(|cause| all.note(stage.now, cause, seat));
     }
@@ -91,13 +97,15 @@ fn add_environment(stage: &Stage<'_>, seat: usize, member: &Seat<'_>, causes: &m
     let paused = member.handicap.as_ref().map_or(0, |it| it.paused);
     causes.add_if(Cause::Pause, paused > stage.disturbances.surveyed_at);
     causes.add_if(Cause::Link, stage.network.hinders(seat));
-    causes.add_if(
-        Cause::Weather,
-        weather.loss > 0 || weather.delay.1 > FAST_DELAY || weather.bytes_per_second.is_some(),
-    );
+    let usual_sync = disk.latency.1.min(stage.swarm.disk_latency.1);
+    let is_slow = weather.delay.1.max(usual_sync) > stage.swarm.knobs.election_timeout / 8;
+    causes
+        .add_if(Cause::Weather, weather.loss > 0 || is_slow || weather.bytes_per_second.is_some());
+    causes.add_if(Cause::Latency, weather.delay.1 > FAST_DELAY || usual_sync > FAST_SYNC);
     // A write that began on a slow disk outlasts the fault.
-    let is_busy = stage.shared.disk_busy_until(seat) > stage.now + INTERVAL;
-    causes.add_if(Cause::SlowDisk, disk.latency.1 > FAST_SYNC || is_busy);
+    let longest = stage.swarm.disk_latency.1.max(FAST_SYNC);
+    let is_busy = stage.shared.disk_busy_until(seat) > stage.now + nanos(longest);
+    causes.add_if(Cause::SlowDisk, disk.latency.1 > longest || is_busy);
     causes.add_if(Cause::FullDisk, disk.full);
     causes.add_if(Cause::FailingDisk, disk.failing || disk.unreadable);
     causes.add_if(Cause::Damage, disk.forgetful || member.disk.is_damaged());

@@ -78,8 +78,8 @@ fn need_of(finding: &str) -> Need<'static> {
             (PAST, &[(Any, &[Backup, Fork, Cause::WrongClock])])
         }
         "clock-skew" => (PATIENCE, &[(Listed, &[Cause::WrongClock, Link, Pause, Weather])]),
-        "slow-disk" => (4 * PATIENCE, &[(Listed, &[SlowDisk, Pause])]),
-        "slow-link" => (PATIENCE, &[(Listed, &[Link, Weather, Pause])]),
+        "slow-disk" => (4 * PATIENCE, &[(Listed, &[SlowDisk, Pause, Cause::Latency])]),
+        "slow-link" => (PATIENCE, &[(Listed, &[Link, Weather, Pause, Cause::Latency])]),
         "memory-limit" => (PATIENCE, &[(Listed, &[Cause::MemoryLimit])]),
         "learner-stuck" => (0, &[(Listed, &[Cause::Learner])]),
         "mixed-versions" | "upgrade-pending" => {

@@ -15,7 +15,7 @@ type EntryId = (Index, Term, u32);
 
 #[derive(Default)]
 pub(super) struct Followers {
-    /// The state hash after each entry, and the seat that showed it first.
+    /// The state hash after each entry, and the seat that showed it last.
     hashes: BTreeMap<EntryId, (u64, usize)>,
     /// The last entry that was compared for each seat.
     compared: BTreeMap<usize, EntryId>,
@@ -31,7 +31,7 @@ impl Followers {
             return Ok(());
         }
         let Some((index, hash)) = replica.state_hash() else { return Ok(()) };
-        let (first, other) = *self.hashes.entry(id).or_insert((hash, seat));
+        let Some((first, other)) = self.hashes.insert(id, (hash, seat)) else { return Ok(()) };
         Rule::SameState.require(first == hash, || {
             format!(
                 "m{seat} and m{other} follow one leader, and their states differ at entry {index}"

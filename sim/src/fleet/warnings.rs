@@ -49,7 +49,11 @@ const TABLE: &[Row] = &[
     (
         &["request stats", "took too long"],
         7,
-        &[(Service, DELAYS), (Any, &[Membership]), (Own, &[Overload, HostileClient])],
+        &[
+            (Service, DELAYS),
+            (Any, &[Membership]),
+            (Own, &[Overload, HostileClient, Cause::Latency]),
+        ],
     ),
 ];
 
