@@ -102,6 +102,11 @@ impl HttpClients {
             let is_settled = !matches!(response.status, 0 | 429 | 503 | 504 | 507);
             if is_settled {
                 Rule::Answered.judge();
+            } else if request.call.target.contains("&ttl=")
+                && response.body.starts_with(br#"{"error":"concurrent changes"#)
+            {
+                // Another client may have revoked the new lease before the key was attached to it.
+                Rule::Answered.excuse();
             } else {
                 let need = refusals::need_of_status(response.status);
                 disturbances::explain(fleet, (seat, call.sent), &need, || {

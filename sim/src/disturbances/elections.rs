@@ -63,7 +63,9 @@ pub(super) fn observe(world: &mut impl World, seat: usize, view: View) -> Verdic
     if !ends {
         return Ok(());
     }
-    let is_closer = has_cause(world, (seat, now), &DISTANCE) && reason == LeaderReason::Distance;
+    // The message with the reason may arrive after the order to campaign.
+    let may_be_closer = reason == LeaderReason::Distance || world.stage().swarm.weather.reorders;
+    let is_closer = has_cause(world, (seat, now), &DISTANCE) && may_be_closer;
     let known = world.stage().disturbances.elections.entry(history).or_default();
     let old = known.leader.replace(seat).unwrap_or(seat);
     known.is_open = false;

@@ -16,6 +16,7 @@ use super::starting::{Driver, MakeOptions, NoRequests, Starting};
 use super::{Fleet, MILLISECOND, News};
 use crate::check::{Rule, Verdict, Violation};
 use crate::disk::{Crash, Disk};
+use crate::disturbances::Cause;
 use crate::member::{self, Standing, StartError, identity};
 use crate::options::Plant;
 use crate::wires::Owner;
@@ -171,6 +172,9 @@ impl Fleet {
         self.report_launch(seat, Launch::Took(step, first));
         if step != Step::Resume {
             moments::at_step(self, seat);
+            if self.histories.has_forked && step != Step::Join {
+                self.disturb(Cause::Fork, seat);
+            }
         }
         processes::check_recovery(self, seat, step == Step::Force, |disk| {
             member::run_recovery(disk, recovery).inspect(|_| disk.establish(false))

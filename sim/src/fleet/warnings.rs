@@ -21,11 +21,19 @@ const TABLE: &[Row] = &[
     (&["is exhausted"], 0, &[(Own, &[MemoryLimit, HostileClient, Overload])]),
     (&["the disk hangs"], 0, &[(Own, &[SlowDisk, Pause])]),
     (&["this member is stalled"], 5, &[(Service, DELAYS)]),
-    (&["CORRUPT"], 0, &[(Listed, &[AlarmRequest, CorruptAlarm])]),
+    // A member that catches up also logs the alarms of old entries.
+    (
+        &["CORRUPT"],
+        0,
+        &[(Listed, &[AlarmRequest, CorruptAlarm]), (Own, &[Down, Cause::CatchingUp])],
+    ),
     (
         &["alarm raised", "alarm disarmed"],
         0,
-        &[(Listed, &[AlarmRequest, Quota, FullDisk, NoSpaceAlarm])],
+        &[
+            (Listed, &[AlarmRequest, Quota, FullDisk, NoSpaceAlarm]),
+            (Own, &[Down, Cause::CatchingUp]),
+        ],
     ),
     (&["the v2 API accepts writes"], 0, &[(Own, &[V3Auth])]),
     (&["removed from the cluster"], 0, &[(Any, &[Membership, Outsider, Fork])]),

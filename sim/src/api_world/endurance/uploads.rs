@@ -18,7 +18,7 @@ use crate::http::protocol::Talk;
 use crate::http::talk::Token;
 
 const MEMORY_LIMIT: u64 = 1 << 30;
-const ROUNDS: usize = 3;
+const ROUNDS: usize = 7;
 /// Around the first window of a stream, which is also a connection's buffer at the memory limit.
 const LENGTHS: [usize; 4] = [40_000, 70_000, 70_000, 140_000];
 /// No message has a field with this number, so a member skips it.
