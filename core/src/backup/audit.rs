@@ -56,6 +56,8 @@ pub(crate) struct Audited {
     pub(crate) damaged: Vec<(Piece, String)>,
     /// Whether the leader's last entry can be restored.
     pub(crate) reaches: bool,
+    /// The newest point exists only in a damaged full backup, so a restore of the latest state refuses.
+    pub(crate) lacks_newest: bool,
     /// A copy of the cluster has written to the series, or to another one of its branch.
     pub(crate) is_contested: bool,
     /// How much the leader's branch has stored.
@@ -132,6 +134,9 @@ impl Audit {
             damaged,
             reaches: intact.reaches(self.series, self.tip)
                 && catalog.floor(self.series) != Some(EXPIRED),
+            lacks_newest: catalog.fulls(self.series).next_back().is_some_and(|full| {
+                self.failed.contains_key(full) && !intact.reaches(self.series, full.end.index)
+            }),
             extent: own.iter().map(|it| catalog.extent(*it)).fold(Extent::default(), Extent::join),
 
             is_contested: catalog.contested_after(self.series).is_some()

@@ -9,7 +9,7 @@ use quorra_core::replica::{JobId, JobResult, Replica};
 
 use super::restores::{Drill, check_series};
 use super::{Event, Fleet, SECOND};
-use crate::backup_target::{Change, Key, Pending, Target};
+use crate::backup_target::{Change, Key, Object, Pending, Target};
 use crate::chance::Chance;
 use crate::check::{Rule, Verdict, Violation};
 use crate::coverage::{Hazard, Rare};
@@ -121,6 +121,13 @@ impl Fleet {
 
     pub(crate) fn reject_full_backups(&mut self, rejects: bool) {
         self.backups.iter_mut().for_each(|it| it.target(0).rejects_fulls = rejects);
+    }
+
+    /// The newest full backup in the first target.
+    pub(crate) fn newest_full_backup(&mut self) -> Option<&mut Object> {
+        let objects = self.backups.as_mut()?.target(0).objects.iter_mut();
+        let fulls = objects.filter(|(name, _)| name.ends_with(".snap"));
+        fulls.map(|(_, object)| object).max_by_key(|it| it.created)
     }
 
     pub(crate) fn has_full_backup_with_newest_key(&self) -> bool {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorra_core::disk::Lane;
 
 use super::{Scenario, WriteFault};
+use crate::clock::Pace;
 use crate::disk::space::Shortage;
 use crate::disk::{Condition, Crash};
 use crate::faults::Fault;
@@ -135,6 +136,19 @@ impl Scenario {
         self.step(&format!("the clock of m{at} jumps by {seconds} s")).machines[at]
             .clock
             .jump(seconds * 1_000_000_000);
+    }
+
+    /// The wall clock stands still.
+    pub fn freeze_clock(&mut self, at: usize) {
+        let fleet = self.step(&format!("the clock of m{at} stops"));
+        fleet.machines[at].clock.set_pace(fleet.now, Pace::Frozen);
+    }
+
+    /// The newest full backup loses its second half.
+    pub fn damage_full_backup(&mut self) {
+        let full =
+            self.step("a full backup is damaged").newest_full_backup().expect("there is one");
+        full.bytes.truncate(full.bytes.len() / 2);
     }
 
     /// The backup target cannot grow, and refuses to delete its first piece.

@@ -82,6 +82,11 @@ impl Scenario {
         self.world.fleet.reject_full_backups(rejects);
     }
 
+    /// When the newest full backup was stored.
+    pub fn full_backup_time(&mut self) -> Option<Duration> {
+        self.world.fleet.newest_full_backup().map(|it| Duration::from_nanos(it.created))
+    }
+
     /// Whether the target holds a full backup that is encrypted with the newest key.
     #[must_use]
     pub fn has_full_backup_with_newest_key(&self) -> bool {

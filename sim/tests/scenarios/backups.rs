@@ -1,5 +1,6 @@
 //! Continuous backup on a target that runs full, and restores by the advice of a refusal.
 
+use quorra_net::proto::admin::BackupRequest;
 use quorra_net::proto::{AuthUserAddRequest, LeaseGrantRequest};
 use quorra_sim::scenario::Scenario;
 
@@ -50,4 +51,45 @@ fn the_next_leader_takes_the_full_backup_for_a_new_key() {
     s.wait(seconds(1) / 10);
     s.reject_full_backups(false);
     s.until("a full backup has the new key", |s| s.has_full_backup_with_newest_key());
+}
+
+/// Damages the newest full backup. The cluster must store exactly one more.
+fn expect_one_replacement(s: &mut Scenario) {
+    let damaged = s.full_backup_time();
+    s.damage_full_backup();
+    s.until("it is replaced", |s| s.full_backup_time() > damaged);
+    let replaced = s.full_backup_time();
+    s.wait(seconds(20));
+    assert_eq!(s.full_backup_time(), replaced);
+}
+
+#[test]
+fn a_damaged_full_backup_is_replaced_once_while_the_clock_stands_still() {
+    let mut s = Scenario::new(1);
+    s.set_backup_schedule(seconds(3_600), seconds(3_600));
+    s.freeze_clock(0);
+    s.start_all();
+    s.wait(seconds(10));
+    // The second replacement has the same index and time as the first, and so the same name.
+    expect_one_replacement(&mut s);
+    expect_one_replacement(&mut s);
+}
+
+#[test]
+fn a_damaged_full_backup_after_the_end_of_the_log_is_replaced() {
+    let mut s = Scenario::new(3);
+    s.set_backup_schedule(seconds(3_600), seconds(3_600));
+    s.start_all();
+    s.put(0, "key", "value");
+    s.expect_backup();
+    // The empty entry of the next leader is not worth an upload of the log.
+    let old = s.leader();
+    s.kill(old);
+    s.wait(seconds(5));
+    let new = s.leader();
+    let first = s.full_backup_time();
+    let request = BackupRequest { start: true, ..Default::default() };
+    s.call::<()>(new, "quorra.Admin/Backup", &request).expect("it begins");
+    s.until("it is stored", |s| s.full_backup_time() > first);
+    expect_one_replacement(&mut s);
 }

@@ -349,6 +349,8 @@ impl Session {
         } else if !found.reaches && found.series == uploads.log.as_ref().map(|log| log.series) {
             self.status.log_failure = Some("pieces are damaged or have disappeared".into());
             uploads.begin_series();
+        } else if found.lacks_newest && uploads.full.busy_since().is_none() {
+            uploads.full.hurry();
         }
     }
 

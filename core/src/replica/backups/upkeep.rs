@@ -66,6 +66,8 @@ pub(super) struct Upkeep {
 
 impl Upkeep {
     pub(super) fn on_full(&mut self, piece: Piece) {
+        // If the wall clock stands still, it has the name of the damaged piece that it replaces.
+        self.failed.remove(&piece);
         (self.latest, self.audit_due) = (Some(piece), Instant(0));
     }
 
