@@ -106,6 +106,12 @@ impl Scenario {
         self.harm_disk(at, Fault::FullDisk);
     }
 
+    /// The disk has only this much space for all of the member's files.
+    pub fn shrink_disk(&mut self, at: usize, bytes: u64) {
+        self.fill_disk(at);
+        self.world.fleet.machines[at].disk.space.shortage = Shortage::Leaves(bytes);
+    }
+
     /// From now on, [`Self::fill_disk`] also fails overwrites of the WAL and the `mark` file, as on btrfs.
     pub fn use_copy_on_write(&mut self, at: usize) {
         self.world.fleet.machines[at].disk.space.shortage = Shortage::CopyOnWrite;

@@ -108,3 +108,21 @@ fn a_takeover_continues_above_the_term_of_etcd() {
         );
     }
 }
+
+#[test]
+fn a_restored_member_that_is_short_of_space_remembers_its_restore() {
+    let mut s = Scenario::new(3);
+    s.knobs().checkpoint_log_bytes = 4_000;
+    s.start_all();
+    let snapshot = saved(&mut s);
+    (0..3).for_each(|at| s.kill(at));
+    s.restore(0, &snapshot);
+    s.shrink_disk(0, 1 << 20);
+    s.restart(0);
+    s.wait(seconds(5));
+    s.heal_disk(0);
+    (0..2).for_each(|at| s.restart(at));
+    s.wait(seconds(10));
+    let restored = s.replica(0).expect("it runs");
+    assert_eq!((restored.standing().is_restored(), restored.state().revision()), (true, 6));
+}

@@ -10,8 +10,8 @@ use super::bulk_lane::{BulkLane, Purpose};
 use super::restart_cost::RestartCost;
 use crate::disk::{DiskOp, File};
 use crate::raft::{Index, Position};
-use crate::replica::Effects;
 use crate::replica::snapshots::outbound::Published;
+use crate::replica::{Bootstrap, Effects};
 use crate::store::State;
 use crate::store::checkpoint::Writer;
 use crate::time::{Duration, Instant};
@@ -24,6 +24,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(30);
 const FULL_RETRY: Duration = Duration::from_secs(1);
 /// When disk space is low, an early checkpoint must free more than `log_bytes_min` divided by this.
 const SHORT_PART: u64 = 32;
+/// A cluster key is among the first entries, except under a leader before 0.3.0 that has a peer secret.
+const KEYLESS_ENTRIES_MAX: u64 = 1_000;
 
 /// Limits the WAL retained for a follower that receives a snapshot, as a multiple of `log_bytes_min` or of
 /// the checkpoint's size, whichever is larger.
@@ -143,8 +145,12 @@ impl Checkpoints {
             log_bytes: load.log,
             entries: applied.index.0.saturating_sub(base.0),
         };
-        let due =
-            frees || self.is_wanted || restart.is_excessive(state.bytes(), self.log_bytes_min);
+        // Until there is a cluster key, only the restored checkpoint tells a restart which history to accept.
+        let keeps_restored = Bootstrap::is_initial_state(self.base())
+            && state.cluster_key().is_none()
+            && restart.entries < KEYLESS_ENTRIES_MAX;
+        let is_useful = frees || restart.is_excessive(state.bytes(), self.log_bytes_min);
+        let due = self.is_wanted || is_useful && !keeps_restored;
         let begins = due && now >= self.not_before && self.taking.is_none();
         if !begins || applied.index <= base {
             return;
