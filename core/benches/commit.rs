@@ -33,7 +33,7 @@ fn put(number: u64) -> Request {
     })))
 }
 
-/// Commits so many commands, `batch` of them in each turn of the leader.
+/// Commits `commands` commands, `batch` of them in each event-loop iteration of the leader.
 fn commit(commands: u64, batch: u64) {
     let mut cluster = Cluster::new(3);
     cluster.is_checked = false;

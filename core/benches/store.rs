@@ -178,7 +178,7 @@ impl Bench {
         println!("{:<44} {ratio:>9.2} times the live records", "  blocks");
     }
 
-    /// Works something long off, with a small put between any two slices.
+    /// Runs a sliced operation to completion, with a small put between any two slices.
     fn work_off(&mut self, what: &str, work: Work) {
         let start = Instant::now();
         let mut outcome = match work {

@@ -112,7 +112,7 @@ fn first_eight(hash: Sha1) -> u64 {
 mod tests {
     use super::*;
 
-    /// Rows recorded from a real etcd (its behaviour, reference section on ids).
+    /// The expected IDs were recorded from a real etcd.
     #[test]
     fn ids_are_etcds() {
         let one = |url: &str, token| MemberId::of_bootstrap(&[url.to_string()], token);

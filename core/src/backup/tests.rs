@@ -16,7 +16,7 @@ use crate::store::{State, v3};
 const CLUSTER: ClusterId = ClusterId(7);
 const HOUR: i64 = 3_600_000_000_000;
 
-/// A target in memory, and the cluster that writes to it. Entry N has the time N hours, and makes
+/// An in-memory backup target, and the cluster that writes to it. Entry N is dated N hours, and creates
 /// revision N + 1.
 struct Target {
     files: BTreeMap<String, Bytes>,
@@ -191,12 +191,12 @@ impl Target {
         audit.run(self).expect("the target answers")
     }
 
-    /// The index that a request gives.
+    /// The log index that a restore request for `goal` resolves to.
     fn request(&mut self, goal: Goal) -> Result<u64, Refusal> {
         Request::new(goal).restore(self).map(|it| it.restored.point.index.0)
     }
 
-    /// The indexes that the offers of a refusal give, by their printed names.
+    /// The log indexes of the alternatives that a refused restore offers, each requested by its printed name.
     fn follow_offers(&mut self, goal: Goal) -> Vec<u64> {
         let refused = Request::new(goal).restore_or_offer(self).expect_err("it is refused");
         let names = refused.offers.iter().filter_map(|it| PointName::parse(&it.to_string()));

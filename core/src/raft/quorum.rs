@@ -51,13 +51,14 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// Tries every value: which is the greatest that more than half have?
+    /// Finds by brute force the greatest value that a quorum has reached.
     fn reached_by_trying(values: &[u64]) -> Option<u64> {
         let has = |wanted| values.iter().filter(|&&value| value >= wanted).count();
         values.iter().copied().filter(|&value| has(value) * 2 > values.len()).max()
     }
 
-    /// Lets the silent vote in every possible way: are all outcomes the same?
+    /// Tallies by brute force: a vote is decided if every combination of the missing votes gives the same
+    /// result.
     fn tally_by_trying(voters: &BTreeSet<MemberId>, votes: &BTreeMap<MemberId, bool>) -> Tally {
         let silent: Vec<_> = voters.iter().filter(|voter| !votes.contains_key(voter)).collect();
         let granted = voters.iter().filter(|voter| votes.get(voter) == Some(&true)).count();

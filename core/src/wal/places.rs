@@ -145,8 +145,8 @@ mod tests {
     use alloc::vec::Vec;
     use proptest::prelude::*;
 
-    /// A log as the list of (segment, offset, first, last), and the naive way to find an entry:
-    /// the last record that holds it, if no later one begins at or below it.
+    /// Finds an entry by a linear scan of (segment, offset, first, last) records. The entry is in the last
+    /// record that holds it, unless a later record begins at or below its index.
     fn newest(records: &[Written], index: Index) -> Option<(u64, u64)> {
         let place = |record: &Written| (record.segment, record.offset);
         for record in records.iter().rev() {

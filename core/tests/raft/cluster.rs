@@ -211,7 +211,7 @@ impl Cluster {
         self.perform(member, out);
         let node = &self.nodes[&member];
         let raft = node.raft.as_ref().expect("it is up");
-        // What the member itself calls its base may be ahead of its disk, never behind it.
+        // The log's base in memory may be ahead of the base on disk, but never behind it.
         self.witness.judge(member, raft, node.disk.base);
     }
 
@@ -292,7 +292,7 @@ impl Cluster {
         is_any
     }
 
-    /// Delivers and makes durable until nothing happens any more.
+    /// Delivers messages and completes disk writes until the cluster is idle.
     pub(crate) fn stabilize(&mut self) {
         for round in 0.. {
             assert!(round < 1000, "no rest: {:#?}", self.trace.last_chunk::<20>());
@@ -378,7 +378,7 @@ impl Node {
         }
     }
 
-    /// Applies what may be applied; true if a change of the configuration came into force.
+    /// Applies the entries that are ready. Returns true if a configuration change took effect.
     fn apply(&mut self, member: MemberId, trace: &mut Vec<String>) -> bool {
         let raft = self.raft.as_mut().expect("it is up");
         if !self.applies {

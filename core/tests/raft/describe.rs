@@ -1,4 +1,4 @@
-//! How the trace prints what happens.
+//! Formats events for the trace.
 
 use std::fmt::Write as _;
 

@@ -87,7 +87,7 @@ impl Witness {
         }
     }
 
-    /// A read is asked for: it must see everything that is committed anywhere by now.
+    /// Records a read request. The read must see every entry that any member has committed so far.
     pub(crate) fn asked(&mut self, member: MemberId, context: ReadContext) {
         let newest = self.committed.last_key_value().map_or(Index(0), |(index, _)| *index);
         self.reads.insert((member, context), newest);

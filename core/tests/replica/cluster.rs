@@ -1,4 +1,4 @@
-//! A cluster of replicas in memory: messages arrive at once, and so does the disk's answer.
+//! An in-memory cluster of replicas. By default, messages arrive and disk I/O completes at once.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -26,7 +26,7 @@ pub(crate) struct Node {
     pub(crate) spoils: bool,
     /// The disk is full, except for the space that the replica has reserved.
     pub(crate) is_full: bool,
-    /// While a state is set aside, no snapshot fits.
+    /// The disk has no space for a snapshot while it holds a state that was set aside.
     pub(crate) is_tight: bool,
     /// How long its disk takes, and the writes in progress with the time of their completion.
     pub(crate) disk_latency: Duration,
@@ -60,13 +60,13 @@ pub(crate) struct Cluster {
     pub(crate) is_strict: bool,
     /// `--pre-vote`, for the members started from now on.
     pub(crate) pre_vote: bool,
-    /// For the members started from now on.
+    /// The learner policy, for the members started from now on.
     pub(crate) learners: LearnerPolicy,
-    /// Parts of snapshots are lost on their way.
+    /// The network drops snapshot chunks.
     pub(crate) loses_snapshots: bool,
     /// Reads fail while a verified snapshot is loaded.
     pub(crate) fails_loading: bool,
-    /// For the members that start from now on.
+    /// The interval of lease checkpoints, for the members started from now on.
     pub(crate) lease_checkpoint_interval: Option<Duration>,
     /// The notices that members have emitted for operators.
     pub(crate) notices: Vec<raft::Notice>,
@@ -79,7 +79,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// A new cluster of so many members, not started yet.
+    /// A new cluster of `size` members, not started yet.
     pub(crate) fn new(size: u64) -> Self {
         let member = |id: u64| Member {
             id: MemberId(id),
@@ -291,7 +291,7 @@ impl Cluster {
         request_id
     }
 
-    /// Asks and runs until the first reply.
+    /// Sends a request, and runs the cluster until the first response.
     pub(crate) fn call(&mut self, id: MemberId, request: Request) -> Reply {
         let request = self.ask(id, request);
         self.wait(|cluster| cluster.replies.contains_key(&request));
@@ -450,7 +450,7 @@ impl Node {
         }
     }
 
-    /// What is intact of these files.
+    /// Salvages the intact data from the files that `is_wanted` selects.
     pub(crate) fn salvage(&self, is_wanted: impl Fn(File) -> bool) -> Salvaged {
         let files = self.files.iter().filter(|(file, _)| is_wanted(**file));
         let found = files.map(|(file, bytes)| Found { file: *file, length: bytes.len() as u64 });

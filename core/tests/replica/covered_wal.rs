@@ -1,4 +1,4 @@
-//! A start after a crash between a checkpoint and the cut of the WAL.
+//! Startup after a crash between writing a checkpoint and deleting the WAL segments that it covers.
 
 use quorra_core::disk::File;
 

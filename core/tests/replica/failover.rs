@@ -1,4 +1,4 @@
-//! What clients see when the leader is lost, cut off, or in the wrong place.
+//! What clients see when the leader fails, is partitioned, or is badly placed.
 
 use std::cell::Cell;
 use std::rc::Rc;

@@ -116,7 +116,7 @@ fn a_joining_member_does_not_take_the_first_snapshot_for_its_own_restore() {
     cluster.nodes.insert(id, Cluster::new(1).nodes.into_values().next().expect("it has one node"));
     let joins = Bootstrap { member: id, members: Vec::new(), ..restored };
     cluster.recover(id, joins).expect("the first start records that it joins");
-    // Its own write removes that record.
+    // The member's first own write removes the origin file, which records that it is joining.
     for writer in [first, id, id] {
         cluster.start(id);
         assert_eq!(replica(&cluster, id).standing().stage, Stage::Open);

@@ -210,7 +210,7 @@ fn a_followers_clients_change_members_one_after_the_other() {
     assert_eq!(change(&mut cluster, follower, Change::Update(MemberId(9), urls)), Ok(4));
 }
 
-/// It cannot know which entries after its commit index were acknowledged.
+/// A force-started member cannot know which entries after its commit index were acknowledged.
 #[test]
 fn the_last_of_a_lost_cluster_keeps_its_whole_log() {
     let mut cluster = Cluster::started(3);

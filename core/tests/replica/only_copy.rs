@@ -20,7 +20,7 @@ fn state(cluster: &Cluster) -> &State {
     cluster.nodes[&KEEPER].replica.as_ref().expect("it runs").state()
 }
 
-/// A host does this after each start.
+/// Publishes the member, as a `Host` does after each start.
 fn publish(cluster: &mut Cluster, id: MemberId) {
     let request = Request::Publish { name: format!("m{id}"), client_urls: Vec::new() };
     assert!(cluster.call(id, request).outcome.is_ok());
@@ -37,8 +37,10 @@ fn started(level: Level) -> Cluster {
     cluster
 }
 
-/// The keeper is down, and the others run without `lost`. Also returns the hash of its state.
-/// It crashes right after `last`, before it has stored that this is committed.
+/// Returns a cluster in which `KEEPER` is down and the others have lost the write `lost`, and the hash of
+/// `KEEPER`'s state.
+///
+/// `KEEPER` crashes right after `last`, before it has stored that `last` is committed.
 fn lose(level: Level, lost: Request, last: Option<Request>) -> (Cluster, Option<u64>) {
     let mut cluster = started(level);
     let copies = OLDER.map(|id| (id, cluster.nodes[&id].files.clone()));
@@ -62,7 +64,7 @@ fn revert(cluster: &mut Cluster, copies: [(MemberId, BTreeMap<File, Vec<u8>>); 2
     cluster.wait(|it| it.leader().is_some());
 }
 
-/// Afterwards the leader can only send a snapshot.
+/// Grows the log until the leader can catch `KEEPER` up only with a snapshot.
 fn outgrow_log(cluster: &mut Cluster) {
     cluster.is_checked = false;
     for _ in 0..60 {
@@ -85,12 +87,12 @@ fn newer_note(cluster: &Cluster) -> &[u8] {
     slots.max_by_key(|slot| field(&slot[8..16])).expect("it has two")
 }
 
-/// Whether `mark` has a record number that no WAL reaches.
+/// Whether the mark file has a record number that no WAL reaches, which prevents a rollback.
 fn refuses_rollback(cluster: &Cluster) -> bool {
     field(&newer_note(cluster)[16..24]) >= 1 << 62
 }
 
-/// Lets the keeper catch up, and returns the hashes of the states that it has set aside.
+/// Lets `KEEPER` catch up, and returns the hashes of the states that it has set aside.
 fn catch_up(cluster: &mut Cluster) -> Vec<Option<u64>> {
     cluster.start(KEEPER);
     let before = state(cluster).revision();
@@ -165,7 +167,7 @@ fn a_restart_before_the_snapshot_is_installed_makes_no_second_copy() {
     assert_eq!(catch_up(&mut cluster), [hash]);
 }
 
-/// The keeper has set its state aside, and has no room for the snapshot.
+/// Leaves `KEEPER` with its state set aside, and with no disk space for the snapshot.
 fn block_by_copy(cluster: &mut Cluster) {
     outgrow_log(cluster);
     cluster.nodes.get_mut(&KEEPER).expect("it is there").is_tight = true;
@@ -183,7 +185,7 @@ fn delete_copies(cluster: &mut Cluster) {
     node.replica.iter_mut().for_each(|it| it.note_set_aside([]));
 }
 
-/// The keeper is down while another voter restarts, and then catches up by a snapshot.
+/// `KEEPER` is down while another voter restarts, and then catches up from a snapshot.
 fn catch_up_after_restart(cluster: &mut Cluster) {
     cluster.kill(KEEPER);
     cluster.kill(OLDER[1]);
@@ -191,7 +193,7 @@ fn catch_up_after_restart(cluster: &mut Cluster) {
     cluster.wait(|it| it.leader().is_some());
     publish(cluster, OLDER[1]);
     outgrow_log(cluster);
-    // The leader cuts its log only if that grows faster than its state.
+    // The leader compacts its log only if the log grows faster than its state.
     for _ in 0..300 {
         let request = Request::Publish { name: "m".repeat(10_000), client_urls: Vec::new() };
         assert!(cluster.call(OLDER[1], request).outcome.is_ok());

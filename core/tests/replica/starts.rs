@@ -164,7 +164,7 @@ fn an_empty_entry_that_is_not_known_to_be_committed_holds_no_read_back() {
     let mut cluster = Cluster::started(2);
     let first = cluster.leader().expect("somebody leads");
     let second = MemberId(3 - first.0);
-    // A command of its own shows that it has caught up once.
+    // Having applied a command of its own proves that the member has caught up once.
     cluster.call(second, put("k", b"v"));
     pass(&mut cluster, Duration::from_secs(1));
     [Input::Stop, Input::Flush].into_iter().for_each(|input| cluster.input(first, input));

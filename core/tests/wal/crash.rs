@@ -67,7 +67,7 @@ impl Logged {
     }
 }
 
-/// A member whose every past state is remembered until it cannot be recovered any more.
+/// A member's WAL, and every past state that recovery may still return.
 struct World {
     writer: Writer,
     /// The states that recovery may find; the first one is durable, the last is the present.
@@ -149,7 +149,7 @@ impl World {
         }
     }
 
-    /// The checkpoint is durable at once, on its own lane; the reset is not.
+    /// Installs a snapshot. Its checkpoint is durable at once, but the reset of the WAL is not synced yet.
     fn install(&mut self, base: Position) {
         self.checkpoint = base;
         self.commit = base.index;

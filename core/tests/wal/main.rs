@@ -1,4 +1,4 @@
-//! The log against a disk that may lose whatever was not synced.
+//! Tests the WAL on a disk that may lose any write that was not synced.
 
 mod crash;
 mod format;

@@ -24,7 +24,7 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    /// The bulk lane: durable at once.
+    /// Performs operations of the bulk lane, which are durable at once.
     pub(crate) fn perform(&mut self, operations: Vec<DiskOp>) {
         for operation in operations {
             match operation {
@@ -52,7 +52,7 @@ impl Disk {
         content[offset..offset + bytes.len()].copy_from_slice(bytes);
     }
 
-    /// The log lane: written, not synced.
+    /// Performs operations of the WAL lane, without syncing them.
     pub(crate) fn submit(&mut self, operations: Vec<DiskOp>) {
         for operation in operations {
             let DiskOp::Write { file, offset, bytes } = operation else {
@@ -132,7 +132,7 @@ pub(crate) fn batch(term: u64, from: u64, to: u64, payload: usize) -> LogBatch {
     }
 }
 
-/// A log writer whose space is always prepared.
+/// A WAL writer whose space is always preallocated.
 pub(crate) struct Writer {
     pub(crate) disk: Disk,
     pub(crate) wal: Wal,

@@ -1,4 +1,4 @@
-//! What makes a log unusable, rule by rule, and what does not.
+//! Which kinds of damage make recovery reject a WAL, and which do not.
 
 use bytes::Bytes;
 use quorra_core::disk::File;
@@ -227,7 +227,7 @@ fn a_voided_log_is_kept_until_the_reset_is_durable() {
 /// CVE-2020-15112: etcd panicked on an index beyond the entries in its WAL.
 #[test]
 fn a_forged_index_is_refused_although_its_checksum_is_right() {
-    // The previous index of the second record, behind the segment's header and an empty record.
+    // The offset of the second record's previous index, after the segment header and an empty record.
     const PLACE: usize = 64 + 112 + 88;
     let mut writer = Writer::new();
     for term in [1, 2] {

@@ -1,4 +1,4 @@
-//! Losses, false alarms and protected files.
+//! Tests of backup maintenance: lost files, false alarms and protected files.
 
 use super::*;
 

@@ -292,7 +292,7 @@ mod tests {
     const TTL: u64 = 5;
     const TERMS: Lease = Lease { ttl: TTL, remaining: 0, granted_at: Index(1) };
 
-    /// Any time will do.
+    /// A time relative to an arbitrary origin.
     fn at(milliseconds: u64) -> Instant {
         Instant((70_000 + milliseconds) * 1_000_000)
     }
@@ -305,14 +305,14 @@ mod tests {
         store
     }
 
-    /// Of a leader that finds so many leases, and has looked at them.
+    /// The lease clock of a new leader that has scanned a store with `leases` leases.
     fn clock(leases: i64) -> LeaseClock {
         let mut clock = LeaseClock::new(at(0), Term(2), Duration::from_secs(1));
         clock.begin(&store(leases), 1_000);
         clock
     }
 
-    /// Looks at the clock every tenth of a second.
+    /// Advances the clock in steps of 100 ms.
     fn pass(clock: &mut LeaseClock, from: u64, to: u64) {
         (from..=to).step_by(100).for_each(|milliseconds| clock.pass(at(milliseconds)));
     }
@@ -357,7 +357,8 @@ mod tests {
         assert_eq!(clock.next_expired(), None);
     }
 
-    /// All names were copied for it in one step, while everybody waited: 23 ms for a million.
+    /// A lease list is a point-in-time view. Copying all IDs for it would stall the event loop: 23 ms for a
+    /// million.
     #[test]
     fn a_list_is_that_of_its_moment_though_nothing_was_copied() {
         let mut clock = clock(900);
@@ -370,8 +371,7 @@ mod tests {
         assert!(list.into_iter().eq((1..=900).map(LeaseId)));
     }
 
-    /// A leader that was stopped for a minute found all leases at their end when it woke up, though
-    /// their owners had no way to keep them alive.
+    /// Leases must not expire while the leader is paused, because their clients cannot renew them then.
     #[test]
     fn time_for_leases_stands_still_with_the_leader() {
         let mut clock = clock(1);

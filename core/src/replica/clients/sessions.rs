@@ -267,7 +267,7 @@ mod tests {
         assert_eq!(sessions.find(Instant(301), "b"), None);
     }
 
-    /// Whoever logged in a hundred thousand times logged everybody else out.
+    /// A user who logs in often enough to reach the token limit must not evict the tokens of other users.
     #[test]
     fn who_logs_in_often_logs_only_himself_out() {
         let ttl = Duration::from_nanos(u64::from(u32::MAX));
@@ -285,7 +285,8 @@ mod tests {
         assert!(sessions.find(Instant(1_000_001), "root's").is_some());
     }
 
-    /// What one said counted as long as it did itself, although the operator had given up its key.
+    /// If a verified JWT were cached until it expires, it would stay valid after the operator has retired its
+    /// key.
     #[test]
     fn a_signed_token_is_read_again_after_a_while() {
         let mut sessions = Sessions::new(None);

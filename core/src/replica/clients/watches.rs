@@ -204,8 +204,8 @@ mod tests {
     use super::*;
     use crate::time::WallTime;
 
-    /// A value of half a megabyte, changed while one client watched it 16,000 times: 8 GB were made
-    /// in one turn.
+    /// Without a limit per event-loop iteration, one write of 0.5 MB to a key with 16,000 watches would
+    /// produce 8 GB of events at once.
     #[test]
     fn a_turn_tells_so_much_and_the_next_one_goes_on() {
         let mut state = State::new(10);

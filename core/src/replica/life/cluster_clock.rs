@@ -143,10 +143,10 @@ mod tests {
 
     const SECOND: i64 = 1_000_000_000;
     const YEAR: i64 = 31_557_600 * SECOND;
-    /// Any time will do.
+    /// An arbitrary start time.
     const START: i64 = 50 * YEAR;
 
-    /// So many seconds after the start, by a wall clock that is `off`.
+    /// The time `seconds` after the start, on a wall clock that is wrong by `off`.
     fn at(seconds: i64, off: i64) -> Now {
         let monotonic = Instant(u64::try_from(seconds * SECOND).expect("tests begin at zero"));
         Now { monotonic, wall: WallTime(START + seconds * SECOND + off) }
@@ -162,8 +162,8 @@ mod tests {
         clock
     }
 
-    /// A leader's clock glitched for a moment, ten years ahead: no node ended any more, locks
-    /// included, until real time had caught up.
+    /// If cluster time followed a brief ten-year jump of the leader's wall clock, no v2 key or lock would
+    /// expire afterward until real time had caught up.
     #[test]
     fn whatever_the_wall_clock_does_time_goes_on_at_its_speed() {
         let frozen = |passed: i64| -passed * SECOND;
@@ -206,9 +206,10 @@ mod tests {
         assert_eq!(late, SECOND / i64::from(DRIFT));
     }
 
-    /// A member caught up with an entry of a leader that was gone for two seconds, took office, and
-    /// ran two seconds late. When all lost their power, the wall clock put that right, and ended what
-    /// had been promised two seconds more.
+    /// An entry of an earlier term must not set a follower's cluster time back.
+    ///
+    /// If that follower became the leader, its time would lag. After a restart of all members the wall clock
+    /// would correct the lag, and TTLs would expire early.
     #[test]
     fn what_an_earlier_leader_wrote_does_not_set_back_what_this_one_told() {
         let written = |term, index, stamp| {
@@ -250,9 +251,10 @@ mod tests {
         assert_eq!(clock.read(at(302, YEAR)), at(302, 0).wall);
     }
 
-    /// Two of three members started anew, and one of them led because it had an entry more than the
-    /// third. That one had counted on, but was not heard: with a wall clock ahead of the cluster
-    /// every lock ended at once. Now the earlier of the two counts.
+    /// A restarted leader uses the earlier of its wall clock and the cluster time of a member that kept
+    /// running, even if that member's log is behind.
+    ///
+    /// Otherwise a wall clock that is ahead would expire every lock at once.
     #[test]
     fn who_has_counted_on_is_heard_though_its_log_is_behind() {
         for (counted, wall, expected) in [

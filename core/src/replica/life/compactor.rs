@@ -80,7 +80,7 @@ mod tests {
 
     use super::*;
 
-    /// Minutes, and what goes then: one revision is made each minute.
+    /// The minute and the revision of each compaction, if one revision is written per minute.
     fn compactions(mode: AutoCompaction, minutes: i64) -> Vec<(i64, i64)> {
         let at =
             |minute: i64| Instant(0) + Duration::from_secs(60) * minute.try_into().expect("few");

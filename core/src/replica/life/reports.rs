@@ -388,7 +388,7 @@ mod tests {
             assert_eq!(judge(own, heard, voters, &[]), expected, "{heard:?} of {voters}");
         }
         assert_eq!(judge(own, &[], 1, &[]), right(130, &[]));
-        // Nobody heals a member if all others want to be healed as well.
+        // There is no verdict against this member if all the others are fenced, because none could repair it.
         let others = &[(2, &[(130, 9)][..]), (3, &[(130, 9)])][..];
         assert_eq!(judge(own, others, 3, &[2]), wrong);
         assert_eq!(judge(own, others, 3, &[2, 3]), undecided);

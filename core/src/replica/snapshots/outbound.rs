@@ -338,7 +338,7 @@ mod tests {
             (leader, source.id())
         }
 
-        /// The offsets of the parts that are asked of the disk now.
+        /// The offsets of the parts that the leader now requests from the disk.
         fn parts(&mut self) -> Vec<u64> {
             let mut effects = Effects::new();
             self.outbound.read_ahead(&mut self.next_read, &mut effects);
@@ -350,7 +350,7 @@ mod tests {
             offsets
         }
 
-        /// Waits for the next thing that is to be done; how long, in seconds.
+        /// Advances the time to the next deadline, and returns the seconds that have passed.
         fn waits(&mut self) -> u64 {
             let due = self.outbound.deadline().expect("a transfer runs");
             let waited = due.since(self.now).as_secs();
@@ -373,8 +373,8 @@ mod tests {
         assert_eq!(leader.outbound.deadline(), None);
     }
 
-    /// A follower that took as long for a snapshot as clients needed to write past the next one was
-    /// sent one after the other.
+    /// The leader keeps the entries after a snapshot while the follower makes progress. Otherwise, under
+    /// heavy writes, the follower would need one snapshot after another.
     #[test]
     fn what_follows_a_snapshot_is_kept_while_its_follower_comes_nearer() {
         let (mut leader, snapshot) = Leader::sending();
@@ -393,7 +393,7 @@ mod tests {
         assert_eq!(leader.outbound.needed_behind(|_| true), None, "it has caught up");
     }
 
-    /// Who came back while it was sent a snapshot waited for up to 15 s before anything more came.
+    /// A follower that reconnects during a snapshot transfer must not wait up to 15 s for the next retry.
     #[test]
     fn who_comes_back_is_sent_the_rest_at_once() {
         let (mut leader, snapshot) = Leader::sending();

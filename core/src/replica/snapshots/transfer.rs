@@ -280,9 +280,10 @@ mod tests {
         }
     }
 
-    /// Core seed 11846: a snapshot was given up for another one and then sent again, behind a slow
-    /// disk. Its first publishing was answered, its removal was still to come: what was installed
-    /// had no file any more.
+    /// Regression test (core seed 11846): a snapshot was abandoned for another, and then sent again.
+    ///
+    /// A slow disk's completion for the first transfer was taken for that of the second. The first one's
+    /// removal was still queued, so the installed snapshot lost its file.
     #[test]
     fn the_disk_s_answer_for_a_reception_that_was_given_up_completes_no_later_one() {
         let mut transfers = Transfers::new(Checkpoints::new((0, 1_000), None, Vec::new()), 100);
@@ -322,8 +323,8 @@ mod tests {
         SnapshotChunk { offset: start as u64, checksum, bytes, ..whole.clone() }
     }
 
-    /// A follower had a part of the old leader's snapshot when the next one sent its own of the
-    /// same index. It was a little longer, and each of its parts was refused for good.
+    /// Two leaders' snapshots of the same index can differ in length. A follower that has a part of the first
+    /// must start over, or it would reject every part of the second.
     #[test]
     fn another_leaders_snapshot_of_the_same_index_begins_anew() {
         let mut transfers = Transfers::new(Checkpoints::new((0, 1_000), None, Vec::new()), 100);
@@ -341,9 +342,8 @@ mod tests {
         assert!(transfers.take_installed(Attempt(2)).is_some());
     }
 
-    /// The leader died while it sent a snapshot, and the next one caught the follower up by
-    /// entries. What was half received stayed, and kept the follower from taking checkpoints: its
-    /// log grew until it was restarted.
+    /// If the leader dies during a transfer, the next one may catch the follower up with entries. The partial
+    /// snapshot must not block the follower's checkpoints then, or its log grows until it restarts.
     #[test]
     fn a_half_received_snapshot_goes_when_it_is_useless_and_never_stops_checkpoints() {
         let later = NOW + Duration::from_secs(60);

@@ -307,8 +307,8 @@ mod tests {
     use crate::raft::Term;
     use crate::replica::Effect;
 
-    /// A member whose state is wrong asks for another one once a second. If the checkpoint for it was
-    /// already being taken, that called for one more, as large and of no use.
+    /// A diverged member requests a snapshot once a second. A request that arrives while the checkpoint for
+    /// it is being written must not cause a second checkpoint.
     #[test]
     fn a_checkpoint_that_is_being_taken_is_not_wanted_again() {
         let mut checkpoints = Checkpoints::new((u64::MAX, 1_000), None, Vec::new());

@@ -150,7 +150,7 @@ pub(in crate::store) fn settle(state: &mut State) {
     state.check();
 }
 
-/// Everything that the v3 store answers, at every revision.
+/// The v3 store's responses to reads at every revision.
 pub(in crate::store) fn answers(state: &mut State) -> Vec<super::super::Outcome> {
     settle(state);
     let all = |revision| v3::Range {

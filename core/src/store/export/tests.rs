@@ -13,7 +13,7 @@ use crate::store::v2;
 
 const AT: Position = Position { term: Term(3), index: Index(9) };
 
-/// The file of the present state, in parts, while `later` is applied.
+/// Exports the current state in parts, while the commands in `later` are applied.
 pub(in crate::store) fn exported(
     state: &mut State,
     later: &mut impl Iterator<Item = Body>,

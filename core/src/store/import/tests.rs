@@ -1,4 +1,4 @@
-//! Files as etcd writes them, and requests as they stand in its WAL.
+//! Tests the import of etcd's database files, and the replay of requests from its WAL.
 
 use alloc::string::{String, ToString};
 

@@ -116,7 +116,7 @@ fn store_of(writes: &[Write]) -> Store {
     store
 }
 
-/// One line for a node: `key=value #modified/created !seconds`, with its entries behind it.
+/// Formats a node as `key=value #modified/created !seconds`, followed by its children.
 fn show(node: &NodeView) -> String {
     let mut text = String::from_utf8_lossy(node.path.as_bytes()).into_owned();
     if let Some(value) = &node.value {

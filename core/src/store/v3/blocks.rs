@@ -156,7 +156,7 @@ impl<T: Clone> IntoIterator for Blocks<T> {
 mod tests {
     use super::*;
 
-    /// Around the ends of blocks it is what a vector would be.
+    /// The list behaves like a `Vec`, also at block boundaries.
     #[test]
     fn it_is_a_list() {
         for length in [0, 1, 2, BLOCK_ENTRIES, BLOCK_ENTRIES + 1, 3 * BLOCK_ENTRIES - 1] {

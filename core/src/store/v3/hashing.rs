@@ -188,7 +188,7 @@ mod tests {
         }
     }
 
-    /// The values are etcd's own, of the same history (reference, section 5.8).
+    /// The expected hashes are those that etcd computes for the same history.
     #[test]
     fn hashes_are_those_of_etcd() {
         let mut store = Store::new(2);

@@ -582,7 +582,7 @@ mod tests {
             }
         }
         assert_eq!(history.revision(), 3 * CHUNK_REVISIONS - 1);
-        // What is settled has another place, and is found as before.
+        // Settling moves records in memory, but their places must still resolve to them.
         for settled in [0, CHUNK_REVISIONS, CHUNK_REVISIONS + 5, 3 * CHUNK_REVISIONS - 1] {
             let mut keys = usize::MAX;
             assert!(history.settle(settled, &mut keys));

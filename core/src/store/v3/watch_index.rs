@@ -272,7 +272,7 @@ impl WatchIndex {
 mod tests {
     use super::*;
 
-    /// The first 600 share a key, which is more than the filter can count.
+    /// The first 600 watchers share a key, which saturates that key's counter in the filter.
     #[test]
     fn of_a_crowd_those_hear_who_have_stayed() {
         let key = |number: i64| Bytes::copy_from_slice(&number.max(599).to_be_bytes());

@@ -168,7 +168,7 @@ mod tests {
         Asker { connection, wrong }
     }
 
-    /// The requests in the order of their turns.
+    /// The requests in the order in which the queue serves them.
     fn turns(mut queue: Queue) -> Vec<u64> {
         let checks = core::iter::from_fn(|| queue.pop());
         checks.map(|check| check.waiters[0].request.0).collect()

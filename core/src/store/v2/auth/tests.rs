@@ -256,7 +256,7 @@ fn no_password_hash_is_printed() {
     assert!(!alloc::format!("{change:?} {auth:?}").contains("stored"));
 }
 
-/// Small names that collide.
+/// Names from a small set, so that they often collide.
 fn any_name() -> impl Strategy<Value = String> {
     prop::sample::select(vec![ROOT, GUEST, "ann", "bob", "r", "q"]).prop_map(String::from)
 }
@@ -275,7 +275,7 @@ fn any_hash() -> impl Strategy<Value = Option<PasswordHash>> {
     prop::option::of("[a-z]{1,3}").prop_map(|text| text.map(PasswordHash))
 }
 
-/// Any change, for other tests as well.
+/// Generates an arbitrary auth change. Other test modules use it too.
 pub(in crate::store) fn any_change() -> impl Strategy<Value = Change> {
     let permissions = || prop::option::of(any_permissions());
     prop_oneof![

@@ -59,7 +59,7 @@ impl Model {
         }
     }
 
-    /// The refusal, by the order of etcd's checks.
+    /// The error that a write gets, if any. The checks run in the same order as etcd's.
     fn refusal(&self, write: &Write) -> Option<ErrorKind> {
         let (path, create) = match write {
             Write::Set { path, .. } => (path, true),

@@ -24,7 +24,7 @@ pub(super) fn pull(store: &mut Store, id: u64) -> Vec<String> {
 
 #[test]
 fn places_decide_who_hears_a_change() {
-    // Watched path, recursive, whether it hears a set of the key.
+    // Columns: watched path, recursive, key that is set, whether the watch gets an event.
     let rows = [
         ("/a/b", false, "/a/b", true),
         ("/a/b", true, "/a/b", true),

@@ -149,7 +149,7 @@ impl Model {
             SortTarget::Value => records.sort_by(|a, b| a.value().cmp(b.value())),
         }
         if range.order == SortOrder::Descend {
-            // Equal ones stay in key order.
+            // Records that compare equal stay in key order.
             records.reverse();
             match range.target {
                 SortTarget::Key => {}

@@ -7,7 +7,8 @@ fn a_key_lives_in_generations() {
     let mut store = store_of(&[("a", "1"), ("a", "1")]);
     apply(&mut store, Write::DeleteRange(delete(Interval::Key(bytes("a"))))).expect("it is there");
     apply(&mut store, Write::Put(put("a", "2"))).expect("a put succeeds");
-    // Revision: create, version. An equal value is a new version all the same.
+    // Each row is a revision, and the key's create revision and version there. A put of an unchanged value
+    // still increments the version.
     let rows = [(1, None), (2, Some((2, 1))), (3, Some((2, 2))), (4, None), (5, Some((5, 1)))];
     for (revision, expected) in rows {
         let at = Range { revision, ..range(Interval::Key(bytes("a"))) };

@@ -16,7 +16,7 @@ fn store() -> Store {
     store
 }
 
-/// Works until nothing is left; the answers, and how many slices it took.
+/// Runs all pending work. Returns the responses and the number of slices.
 fn drain(store: &mut Store) -> (Vec<(WorkId, Finished)>, usize) {
     let mut finished = Vec::new();
     let mut slices = 0;
@@ -129,7 +129,7 @@ fn removals_that_go_on_are_bounded() {
         assert_eq!(store.apply(from(number), WorkId(1 + number as u64)), None);
         assert!(!store.is_blocked());
     }
-    // However often the search is resumed, it has found the one key that is there.
+    // The deletion must find its one live key, however often its scan is resumed.
     let last = Write::DeleteRange(delete(Interval::Between(bytes("0999"), bytes("1"))));
     assert_eq!(store.apply(last, WorkId(99)), None);
     assert!(store.is_blocked());
@@ -159,7 +159,7 @@ fn what_nobody_waits_for_is_dropped_but_not_a_change() {
     assert_eq!(answer.count, 0);
 }
 
-/// How many slices it takes until no part of an answer is lent.
+/// The number of slices until the store has reclaimed the memory of all responses.
 fn reclaim(store: &mut Store) -> usize {
     let slices = (0..KEYS).take_while(|_| store.has_lent() && store.work().is_empty());
     slices.count()

@@ -1,4 +1,4 @@
-//! Watchers against a list of everything that happened.
+//! Compares the events that watchers receive with a model's list of all events.
 
 use super::*;
 use alloc::format;
@@ -8,7 +8,7 @@ use std::collections::BTreeMap as Map;
 /// A watch event: the revision, the key, the value (None for a deletion) and the previous value.
 type Told = (i64, Bytes, Option<Bytes>, Option<Bytes>);
 
-/// What happens to store and model.
+/// An action that is applied to both the store and the model.
 #[derive(Clone, Debug)]
 enum Step {
     /// One transaction's puts and range deletions, on keys that do not overlap.
@@ -19,9 +19,9 @@ enum Step {
     Hear,
     /// Opens a watch that starts this many revisions in the past.
     Watch(Interval, i64),
-    /// The oldest watcher leaves.
+    /// Cancels the oldest watcher.
     Leave,
-    /// The oldest stream leaves.
+    /// Cancels all watchers of the oldest stream.
     LeaveAll,
 }
 
@@ -71,7 +71,7 @@ impl Cursor {
                 Reached::Nothing(next) => self.start = Some(next),
                 Reached::Change(revision) => {
                     let count = store.changes(&self.interval, revision, 0).count();
-                    // One by one, as if there was no time for more.
+                    // Resume after each event, as if every slice ended there.
                     for told in 0..count {
                         let change = store.changes(&self.interval, revision, told).next();
                         let change = change.expect("there are more");
