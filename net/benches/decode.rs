@@ -81,7 +81,7 @@ fn append() -> BytesMut {
     out
 }
 
-/// Decodes `count` puts, `each` of them at once.
+/// Times the decoding of `count` puts, `each` of them per call of `decode`.
 fn time(what: &str, count: u64, each: u64, mut decode: impl FnMut() -> usize) {
     let rounds = count.div_ceil(each);
     let start = Instant::now();

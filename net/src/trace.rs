@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn a_valid_parent_decides_and_otherwise_the_rate() {
-        // None if it is not sampled, else its parent.
+        // Returns the span's parent, or `None` if the request is not sampled.
         let begin = |rate, text: &str| {
             let text = text.replace('T', &format!("{:032x}", 0xa)).replace('S', "00000000000000b7");
             let span = Tracer::new(rate, 1).begin(("s", "m"), Some(text.as_bytes()), WallTime(0));

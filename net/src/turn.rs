@@ -157,7 +157,7 @@ mod tests {
     use super::*;
     use crate::machine::Action;
 
-    /// Writes down what it is told.
+    /// Records the inputs that it receives.
     #[derive(Default)]
     struct Recorder(Vec<String>);
 
@@ -181,7 +181,7 @@ mod tests {
         fn written(&mut self, _now: Now, _connection: ConnectionId, _bytes: usize) {}
     }
 
-    /// Reads so many bytes from each connection.
+    /// Reads a given number of bytes from each connection.
     #[derive(Default)]
     struct Reader {
         told: Recorder,

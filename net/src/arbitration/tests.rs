@@ -10,7 +10,7 @@ use super::decision::decide;
 use super::profile::{Announcement, Listed, Profile, Quorum, Service};
 use super::{DISPUTES_MAX, Record, Route};
 
-/// A side that began empty, with the member 1. The first of its running members speaks for it.
+/// The announcement of a history that member 1 bootstrapped empty, as sent by the first member in `running`.
 fn side(key: &str, listed: &[u64], running: &[u64], writes: u64) -> Announcement {
     let root =
         Root::of(&Root::stamp(&PeerKey::of_text(key.as_bytes()), Foundation::EMPTY, Term(2)));
@@ -28,14 +28,14 @@ fn side(key: &str, listed: &[u64], running: &[u64], writes: u64) -> Announcement
     it
 }
 
-/// Below format level 3, where it names no parent.
+/// The announcement after a forced start below format level 3, where a history does not name its parent.
 fn forced(mut side: Announcement, id: u128, removed: &[u64]) -> Announcement {
     (side.profile.id, side.evidence.removed) =
         (HistoryId(id), removed.iter().copied().map(MemberId).collect());
     side
 }
 
-/// What each does that finds the other at a listed address.
+/// Each side's decision when it finds the other at an address from its member list.
 fn meet(one: &Announcement, other: &Announcement) -> [Decision; 2] {
     [(one, other), (other, one)]
         .map(|(ours, theirs)| decide(ours, theirs, Route::Address(theirs.profile.member)))

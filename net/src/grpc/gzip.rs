@@ -71,7 +71,7 @@ pub(crate) mod tests {
     use super::super::{MessageReader, PREFIX_BYTES, put_prefix};
     use super::*;
 
-    /// A message as a client sends it.
+    /// Compresses and frames a message, as a client would.
     pub(crate) fn packed(message: &[u8]) -> Bytes {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
         encoder.write_all(message).expect("memory takes all");

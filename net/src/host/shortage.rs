@@ -130,7 +130,7 @@ mod tests {
             ((990, 490), true),
             ((950, 490), false),
             ((1_001, 490), true),
-            // The process keeps what was deleted, and fills it again.
+            // After a deletion the process keeps the freed memory, and reuses it for new data.
             ((1_001, 400), false),
             ((1_011, 460), false),
             ((1_012, 460), true),

@@ -27,14 +27,14 @@ mod watches;
 const URL: &str = "http://127.0.0.1:2380";
 const C: ConnectionId = ConnectionId(0);
 
-/// A host, and all that its driver would keep.
+/// A host, and the state that its driver would keep.
 struct Driver {
     host: Host,
     now: Now,
     ready: bool,
     log: Vec<String>,
     stopped: bool,
-    /// Whether sockets take what is written.
+    /// Whether sockets accept writes.
     takes: bool,
     written: BTreeMap<ConnectionId, Vec<u8>>,
     closed: BTreeMap<ConnectionId, bool>,
@@ -58,7 +58,7 @@ impl Driver {
         driver
     }
 
-    /// One that has not had a turn yet.
+    /// A member whose event loop has not run yet.
     fn starting(hosts: &[&str]) -> Self {
         let host_whitelist = hosts.iter().map(|host| (*host).to_owned()).collect();
         let options = Options { host_whitelist, ..setup::options() };
@@ -93,7 +93,7 @@ impl Driver {
         self.input(Input::Received(id, bytes));
     }
 
-    /// Turns until nothing is left to be done at this time.
+    /// Runs the event loop until it is idle, without advancing the clock.
     fn settle(&mut self) {
         for _ in 0..1_000 {
             if !self.turn() {
@@ -109,7 +109,7 @@ impl Driver {
         self.settle();
     }
 
-    /// One turn. True if another is due at once.
+    /// Runs one event-loop iteration. Returns true if another is due at once.
     fn turn(&mut self) -> bool {
         self.turns += 1;
         if self.host.deadline() <= self.now.monotonic {
@@ -456,7 +456,7 @@ fn who_sends_or_reads_too_slowly_is_given_up_and_who_is_idle_is_not() {
     assert_eq!(driver.host.clients.connections.len(), 1);
 }
 
-/// Beyond its limit of memory a member refuses what makes it grow, until something was deleted.
+/// Above its memory limit, a member rejects writes that add data until something is deleted.
 #[test]
 fn a_member_without_memory_serves_reads_and_deletions() {
     let mut driver = Driver::new();

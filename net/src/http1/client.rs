@@ -316,8 +316,8 @@ mod tests {
         connection
     }
 
-    /// The status and the body of an answer to GET that comes in pieces, and whether the
-    /// connection can be used again; or what is wrong.
+    /// Parses a GET response that arrives in pieces. Returns its status, its body and whether the connection
+    /// can be reused.
     fn read(pieces: &[&[u8]]) -> Result<(u16, String, bool), Malformed> {
         let mut connection = asked(&Method::Get);
         let (mut status, mut body, mut over) = (0, Vec::new(), false);

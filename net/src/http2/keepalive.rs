@@ -96,7 +96,7 @@ mod tests {
         Instant(milliseconds * 1_000_000)
     }
 
-    /// As observed on a real etcd: four pings are answered, the fourth is also the last.
+    /// As observed on a real etcd: four pings are acknowledged, and the fourth ends the connection.
     #[test]
     fn rapid_pings_end_at_the_fourth() {
         let mut keepalive = Keepalive::new(Pings::DEFAULT, at(0));

@@ -1,4 +1,5 @@
-//! The server against clients: h2's, polled by hand over a pipe in memory, and bytes of our own.
+//! Tests the HTTP/2 server with hand-built frames, and with h2's client, polled manually over an in-memory
+//! pipe.
 
 mod floods;
 mod streams;
@@ -63,7 +64,7 @@ impl AsyncWrite for Pipe {
     }
 }
 
-/// A client and a server, and how an answer is found.
+/// A connected client and server. `serve` produces the server's responses.
 struct Pair<F> {
     pipe: Pipe,
     server: Connection,
@@ -84,7 +85,7 @@ impl<F: FnMut(&Request) -> Response> Pair<F> {
         Self { pipe, server: connection(), client, requests, serve, cancelled: 0 }
     }
 
-    /// Carries bytes in both directions until nothing moves.
+    /// Transfers bytes in both directions until both sides are idle.
     fn turn(&mut self) {
         loop {
             let polled = Pin::new(&mut self.client).poll(&mut Context::from_waker(Waker::noop()));
@@ -121,12 +122,12 @@ impl<F: FnMut(&Request) -> Response> Pair<F> {
         }
     }
 
-    /// Sends a request and its body; gives the answer, its body and its trailers.
+    /// Sends a request with this body. Returns the response's head, body and trailers.
     fn call(&mut self, path: &str, rpc: bool, body: &[u8]) -> Received {
         self.call_with(&[], path, rpc, body)
     }
 
-    /// The same with further fields.
+    /// Like `call`, with additional header fields.
     fn call_with(
         &mut self,
         fields: &[(&str, &str)],
@@ -264,7 +265,7 @@ fn long_messages_are_refused_before_they_have_come() {
     }
 }
 
-/// A body that counts.
+/// A lazy body that is generated from a counter.
 #[derive(Debug)]
 struct Counting(u32);
 
@@ -315,7 +316,8 @@ fn a_reader_that_stops_holds_up_nothing_but_itself() {
     assert!(!server.is_done() && !server.is_full());
 }
 
-/// Sends so many requests, and gives a response of this size to those that begin. Counts them.
+/// Sends `requests` requests, and responds with `bytes` bytes to each that the server delivers. Returns how
+/// many it has delivered.
 fn leave_unread(server: &mut Connection, requests: u32, bytes: u32) -> usize {
     server.receive(NOW, PREFACE);
     (0..requests).for_each(|n| server.receive(NOW, &get(2 * n + 1)));
@@ -334,7 +336,7 @@ fn a_reader_that_stops_is_given_no_more_large_answers() {
     for (bytes, expected) in [(100 << 10, 1_024), (32 << 20, 64 + 8)] {
         let mut server = connection();
         assert_eq!(leave_unread(&mut server, 1_100, bytes), expected);
-        // One that is not wanted any more makes room for another.
+        // Resetting one stream lets the server deliver another request.
         server.receive(NOW, b"\0\0\x04\x03\0\0\0\0\x01\0\0\0\x08");
         assert!(server.has_event());
         assert!(matches!(server.next_event(NOW), Some(Event::Request(..))));
@@ -559,7 +561,7 @@ fn a_half_closed_client_is_answered_as_far_as_its_windows_allow() {
 }
 
 proptest! {
-    /// Where the bytes are cut makes no difference.
+    /// The output is the same however the input is split.
     #[test]
     fn any_split_gives_the_same_output(cuts in prop::collection::vec(1usize..30, 0..40)) {
         let mut input = PREFACE.to_vec();
@@ -590,7 +592,7 @@ proptest! {
         prop_assert_eq!(frames(whole.output()), frames(cut.output()));
     }
 
-    /// Whatever comes, the server neither panics nor keeps what it should not.
+    /// No input makes the server panic or break its invariants.
     #[test]
     fn no_input_is_a_panic(
         frames in prop::collection::vec(

@@ -268,7 +268,7 @@ mod tests {
         let txn = Answer::Txn { revision: 9, succeeded: true, answers: vec![nested, put, delete] };
         let expected = [
             b"\x0a\x02\x18\x09\x10\x01",
-            // A nested transaction has an empty header; what is false is left out.
+            // A nested transaction has an empty header, and fields that are false are omitted.
             &b"\x1a\x04\x22\x02\x0a\x00"[..],
             b"\x1a\x15\x12\x13\x0a\x02\x18\x09\x12\x0d",
             KEY_VALUE,

@@ -73,7 +73,8 @@ mod tests {
         assert_eq!(operations(&bytes), Some(2 * (1 + 2 + 3 + 1)));
         assert_eq!(operations(&bytes[..bytes.len() - 1]), None);
         assert_eq!(operations(&[0x12, 0].repeat(1_000_000)), Some(1_000_000));
-        // A length that reaches beyond its own message hides what is behind it.
+        // A length that overruns its enclosing message must be rejected, or it would hide the following
+        // operations from the count.
         let hidden = [&[0x12, 6, 0x22, 100, 0x7a, 4, 0x7a, 100][..], &[0x12, 0].repeat(50)];
         assert_eq!(operations(&hidden.concat()), None);
         let nest = |within: Vec<u8>, _| {

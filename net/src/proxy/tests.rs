@@ -13,17 +13,17 @@ const B: &str = "http://b:1";
 const OK: &str = "HTTP/1.1 200 OK\r\nX-Etcd-Index: 7\r\nContent-Length: 2\r\n\r\nhi";
 const GET: &str = "GET /v2/keys/a?wait=true HTTP/1.1\r\nHost: h\r\n\r\n";
 
-/// The driver of a proxy whose sockets take everything at once, unless they are told not to.
+/// A mock driver for a proxy. Its sockets accept all writes at once, unless they are in `stuck`.
 struct World {
     proxy: Proxy,
     now: Now,
-    /// What was written to each connection and not looked at yet.
+    /// Each connection's output that the test has not consumed yet.
     written: BTreeMap<ConnectionId, String>,
-    /// Connections that were asked for and not opened yet.
+    /// Pending dials.
     dials: VecDeque<(ConnectionId, String)>,
     closed: BTreeSet<ConnectionId>,
     paused: BTreeSet<ConnectionId>,
-    /// Connections whose sockets take nothing.
+    /// Connections whose sockets accept no writes.
     stuck: BTreeSet<ConnectionId>,
     stopped: bool,
     clients: u64,
@@ -121,7 +121,7 @@ impl World {
         }
     }
 
-    /// Opens the connection that was asked for first.
+    /// Completes the oldest pending dial.
     fn open(&mut self) -> (ConnectionId, String) {
         let (id, url) = self.dials.pop_front().expect("a connection is asked for");
         self.input(Input::Connected(id));
@@ -436,8 +436,8 @@ fn what_a_client_asked_for_goes_with_it() {
     }
 }
 
-/// A member advertised the proxy's own URL, and one request took thousands of sockets, as it did in
-/// etcd's gateway (CVE-2020-15114).
+/// If a member advertises the proxy's own URL, one request must not loop and use thousands of sockets, as it
+/// did in etcd's gateway (CVE-2020-15114).
 #[test]
 fn a_request_that_goes_in_circles_is_refused() {
     let mut world = World::with_endpoints(&[A]);
@@ -478,7 +478,7 @@ fn a_proxy_that_stops_lets_those_finish_who_have_begun() {
     assert!(world.stopped);
 }
 
-/// Large requests, and an endpoint that takes none of them.
+/// Clients send large requests to an endpoint that accepts none of them.
 #[test]
 fn what_waits_for_endpoints_is_bounded() {
     let mut world = World::with_endpoints(&[A]);

@@ -1,4 +1,4 @@
-//! Two filters over a wire that cuts as it likes.
+//! Two TLS filters, connected by a transport that splits their bytes arbitrarily.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ fn named(names: &[&str]) -> CertificateParams {
     CertificateParams::new(names).expect("good names")
 }
 
-/// A client and a server that trusts nobody in particular.
+/// A client that trusts the server's certificate, and a server that requests no client certificate.
 fn pair() -> (Filter, Filter) {
     let (certificate, key) = certificate(named(&["localhost"]));
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
@@ -45,7 +45,7 @@ fn pair() -> (Filter, Filter) {
     (Filter::new(client), Filter::new(server))
 }
 
-/// Carries all that one side has to say to the other, in pieces of these lengths.
+/// Transfers all pending output of `from` to `to`, in pieces of these lengths.
 fn carry(from: &mut Filter, to: &mut Filter, pieces: &mut impl Iterator<Item = usize>) -> Vec<u8> {
     let mut wire = Vec::new();
     while from.has_output() {

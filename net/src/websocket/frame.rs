@@ -125,7 +125,7 @@ pub(super) fn put(out: &mut BytesMut, kind: Kind, is_final: bool, payload: &[u8]
 mod tests {
     use super::*;
 
-    /// As a client sends it.
+    /// Encodes a masked frame, as a client sends it.
     fn masked(kind: Kind, is_final: bool, payload: &[u8]) -> BytesMut {
         let mut frame = BytesMut::new();
         put(&mut frame, kind, is_final, payload);

@@ -1,4 +1,4 @@
-//! What the discovery service keeps strangers from.
+//! The limits that the discovery service puts on unauthenticated clients.
 
 use bytes::Bytes;
 use quorra_core::limits;
@@ -7,7 +7,7 @@ use quorra_net::http::{Headers, Method, Request};
 use crate::member::Member;
 use crate::server::{Server, Target};
 
-/// The status and the body of an answer.
+/// Sends a request, and returns the response's status and body.
 fn ask(member: &mut Member, method: &str, path: &str, host: &str, body: &str) -> (u16, String) {
     let mut headers = Headers::default();
     assert!(headers.push(b"Host", host.as_bytes()));
@@ -42,7 +42,7 @@ fn a_tokens_url_leads_where_the_service_was_found_unless_that_is_here_alone() {
         ("[::1]:1", "http://127.0.0.1:2379/"),
         ("no\"host", "http://127.0.0.1:2379/"),
     ] {
-        // The driver's secrets are all the same here: the token before goes first.
+        // This driver generates the same token every time, so delete the previous one first.
         ask(&mut member, "DELETE", "/v2/keys/_etcd?recursive=true", "h:1", "");
         let (status, url) = ask(&mut member, "GET", "/new", host, "");
         assert_eq!(status, 200, "{url}");
@@ -83,7 +83,7 @@ fn registrations_need_a_token_and_have_bounds() {
     assert_eq!(put(&format!("{token}/b"), &half), 201);
     assert_eq!(put(&format!("{token}/c"), &half), 403, "the token is full");
     assert_eq!(put(&format!("{token}/c"), "value=c"), 201);
-    // Others fill the registry, through the door that operators have.
+    // Fill the registry under another token, through the v2 keys API that operators use.
     let part = 1_000_000;
     let value = format!("value={}", "x".repeat(part));
     for place in 0..=limits::DISCOVERY_REGISTRY_BYTES_MAX / part as u64 {

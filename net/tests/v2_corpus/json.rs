@@ -5,7 +5,7 @@ use std::fmt;
 use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
 
-/// A value. Fields stand in their order.
+/// A JSON value. Objects keep the order of their fields.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Json {
     Null,
@@ -50,7 +50,7 @@ impl Json {
         })
     }
 
-    /// As etcd writes it: compact, HTML's characters escaped.
+    /// Serializes the value as etcd does: compact, with HTML's special characters escaped.
     pub(crate) fn wire(&self) -> String {
         let joined = |parts: Vec<String>| parts.join(",");
         match self {

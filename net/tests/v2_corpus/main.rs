@@ -16,7 +16,7 @@ use json::Json;
 use member::Member;
 use scenario::{Outcome, Scenario};
 
-/// The areas that this build answers, and how many scenarios they have.
+/// The areas of the corpus that are replayed.
 const AREAS: [&str; 17] = [
     "auth",
     "cas",

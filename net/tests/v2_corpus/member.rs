@@ -1,4 +1,4 @@
-//! A one-member cluster in memory, asked at the front door of its APIs.
+//! An in-memory single-member cluster whose API layer is called directly.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,7 +22,7 @@ use crate::server::{Received, RequestNumber, Server, Target};
 const PEER_URL: &str = "http://127.0.0.1:2380";
 const CLIENT_URL: &str = "http://127.0.0.1:2379";
 const NAME: &str = "default";
-/// How many milliseconds an answer may take.
+/// The timeout for a response, in milliseconds.
 const PATIENCE: u64 = 10_000;
 
 /// The member, its disk, and the requests that wait.
@@ -40,7 +40,7 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// A member that leads, is published, and has decided its cluster's version.
+    /// A member that is the leader, is published, and has set the cluster version.
     pub(crate) fn started() -> Self {
         let now = Now { monotonic: Instant(1 << 40), wall: WallTime(1_700_000_000_123_456_789) };
         let urls = [PEER_URL.to_owned()];
@@ -100,7 +100,7 @@ impl Member {
         }
     }
 
-    /// Lets time pass until an answer is as far as it should be; false if it never is.
+    /// Advances the time until the response satisfies `until`. Returns false on a timeout.
     fn wait(&mut self, number: RequestNumber, until: impl Fn(&Received) -> bool) -> bool {
         for _ in 0..PATIENCE {
             if until(self.answer(number)) {
@@ -142,7 +142,7 @@ impl Member {
             Outcome::Abort => panic!("nothing is changed while an answer is pulled"),
             Outcome::End(_) => answer.ended = true,
             Outcome::Ask(question) => self.input(Input::Request(id, *question)),
-            // Whatever it is, it is done.
+            // Report every errand as completed, without running it.
             Outcome::Run(_) => {
                 let mut call = self.calls.remove(&id).expect("an errand is of a call that waits");
                 let outcome = call.on_errand(self.view());
@@ -158,7 +158,7 @@ impl Member {
         }
     }
 
-    /// Takes an answer piece by piece.
+    /// Pulls a response's body piece by piece.
     fn pull(&mut self, id: RequestId) {
         let mut call = self.calls.remove(&id).expect("a call makes its answer");
         while !self.answers[&id].ended {
@@ -272,7 +272,7 @@ impl Server for Member {
     }
 }
 
-/// Begins an answer.
+/// Records the start of a response.
 fn begin(answer: &mut Received, response: Response) {
     assert!(!answer.begun, "a request is answered once");
     answer.begun = true;

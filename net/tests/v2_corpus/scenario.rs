@@ -1,4 +1,4 @@
-//! One scenario: its steps, the variables they use, and the comparison with what was answered.
+//! One scenario: its steps, their variables, and the comparison of expected and actual responses.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::json::Json;
 use crate::server::{Received, RequestNumber, Server, Target};
 
 const SECOND: i64 = 1_000_000_000;
-/// Fields whose texts are relative to the base index.
+/// Fields in which an expected string, such as `+3`, is an offset from the base index.
 const INDEX_FIELDS: [&str; 3] = ["createdIndex", "modifiedIndex", "index"];
 
 pub(crate) struct Scenario {
@@ -29,14 +29,14 @@ struct Replay<'a, S> {
     server: &'a mut S,
     base: i64,
     variables: BTreeMap<String, String>,
-    /// Fields that were saved: texts stand for their numbers.
+    /// The names of saved fields. An expected string in such a field is compared as a number if it is one.
     counters: Vec<String>,
     pending: BTreeMap<String, (RequestNumber, usize)>,
     wrong: Vec<String>,
     label: String,
 }
 
-/// The one expression by which the corpus saves a part of a text: a discovery token.
+/// The only regular expression with which the corpus captures a substring. It matches a discovery token.
 const TOKEN: &str = "re:/([0-9a-f]{32})$";
 
 impl Scenario {
@@ -46,7 +46,7 @@ impl Scenario {
         Self { steps: lines.map(parse).collect() }
     }
 
-    /// What its first step says of the whole scenario.
+    /// A field of the first step that applies to the whole scenario.
     pub(crate) fn label(&self, field: &str) -> Option<&Json> {
         self.steps.first().and_then(|step| step.field(field))
     }
@@ -63,7 +63,7 @@ impl Scenario {
             replay.step(step);
         }
         if has_keys {
-            // What is left may expire, and take an index, while others are replayed.
+            // Leftover keys could expire during a later scenario, and consume an index there.
             let path = format!("/v2/keys{directory}?recursive=true");
             replay.ask_now(&format!(r#"{{"method":"DELETE","path":"{path}"}}"#));
         }
@@ -85,7 +85,7 @@ impl<'a, S: Server> Replay<'a, S> {
         }
     }
 
-    /// What expectations may say about the cluster.
+    /// Queries the cluster for the variables that expectations can use, such as its IDs and URLs.
     fn discover(&mut self) {
         let answer = self.get("/v2/members");
         let cluster = answer.header("X-Etcd-Cluster-Id").expect("members tell their cluster");
@@ -130,7 +130,7 @@ impl<'a, S: Server> Replay<'a, S> {
         self.ask_now(&format!(r#"{{"method":"GET","path":"{path}"}}"#))
     }
 
-    /// Asks the server behind the one under test, and waits for its whole answer.
+    /// Sends a request directly to the member, bypassing any proxy, and waits for the complete response.
     fn ask_now(&mut self, step: &str) -> Received {
         let step = Json::parse(step.as_bytes()).expect("it is JSON");
         let request = self.request(&step);
@@ -174,7 +174,7 @@ impl<'a, S: Server> Replay<'a, S> {
         self.check_body(step, expected, &answer.body);
     }
 
-    /// A stream's head is there before its first event, but for proxies.
+    /// Checks that a stream's headers arrive before its first event. Through a proxy, they must not.
     fn begin_stream(&mut self, number: RequestNumber, step: &Json, expected: &Json) {
         if step.field("early_headers") == Some(&Json::Bool(false)) {
             self.server.pass(700);
@@ -390,7 +390,7 @@ impl<'a, S: Server> Replay<'a, S> {
         }
     }
 
-    /// Texts stand for indices in some fields, and for saved numbers in others.
+    /// Resolves an expected string. It becomes a number in an index field or a saved numeric field.
     fn expected_scalar(&self, field: &str, text: &str) -> Json {
         if INDEX_FIELDS.contains(&field)
             && let Some(index) = self.relative(text)
@@ -430,7 +430,7 @@ impl<'a, S: Server> Replay<'a, S> {
                 let parts: Vec<&str> = text.split('.').collect();
                 parts.len() == 3 && parts.iter().all(|part| part.parse::<u32>().is_ok())
             }),
-            // The corpus' expressions are beginnings.
+            // The corpus's regular expressions are all literal prefixes.
             "re" => {
                 let start = range.strip_prefix('^').expect("no other expression is there");
                 found.text().is_some_and(|text| text.starts_with(start))
@@ -441,7 +441,7 @@ impl<'a, S: Server> Replay<'a, S> {
         }
     }
 
-    /// `+3` is three behind the base.
+    /// Resolves a signed offset: `+3` is the base index plus three.
     fn relative(&self, text: &str) -> Option<i64> {
         let signed = text.starts_with(['+', '-']);
         text.parse::<i64>().ok().filter(|_| signed).map(|offset| self.base + offset)
@@ -487,7 +487,7 @@ fn sort_key(item: &Json) -> String {
     item.field("key").and_then(Json::text).or_else(|| item.text()).unwrap_or_default().to_owned()
 }
 
-/// The lines of a streamed body, each with its end.
+/// The lines of a streamed body, each with its newline.
 fn lines_of(body: &[u8]) -> Vec<&[u8]> {
     body.split_inclusive(|byte| *byte == b'\n').collect()
 }

@@ -1,24 +1,24 @@
-//! What a scenario is replayed against: a member in memory here, servers on sockets in
-//! `server/tests/v2_profiles`.
+//! What a scenario is replayed against: an in-memory member here, and real servers in
+//! `server/tests/end_to_end/profiles.rs`.
 
 use quorra_net::http::{Headers, Request};
 
-/// Counts the requests of a server.
+/// The sequence number of a request to a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RequestNumber(pub(crate) u64);
 
-/// Who is asked.
+/// The recipient of a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Target<'a> {
     /// The server under test.
     Main,
-    /// The member behind it, if it is a proxy; else the same.
+    /// The member behind the server under test if that is a proxy, and otherwise the server itself.
     Direct,
     /// The member at this client URL.
     At(&'a str),
 }
 
-/// What was answered so far.
+/// The part of a response that has arrived so far.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Received {
     pub(crate) status: u16,
@@ -34,21 +34,21 @@ impl Received {
     }
 }
 
-/// A server, and the time that it lives in.
+/// A server and its clock, which may be virtual.
 pub(crate) trait Server {
     /// Begins a request.
     fn ask(&mut self, target: Target<'_>, request: &Request) -> RequestNumber;
 
-    /// What was answered so far.
+    /// The part of the response that has arrived so far.
     fn answer(&self, number: RequestNumber) -> &Received;
 
-    /// The same; the request is over.
+    /// Like `answer`, but also ends the request.
     fn take(&mut self, number: RequestNumber) -> Received;
 
-    /// Waits for the head of an answer.
+    /// Waits for the response's headers.
     fn settle(&mut self, number: RequestNumber);
 
-    /// Waits for the end of an answer; false if it does not come.
+    /// Waits for the end of the response. Returns false on a timeout.
     fn finish(&mut self, number: RequestNumber) -> bool;
 
     /// Lets milliseconds pass.

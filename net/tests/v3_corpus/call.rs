@@ -1,5 +1,4 @@
-//! One exchange with a member, by each of the ways to its v3 API; answers look as the corpus has
-//! them.
+//! Calls a member's v3 API through gRPC or the JSON gateway, and returns responses in the corpus's format.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -15,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::member::Member;
 use super::wire::Wire;
 
-/// For how many milliseconds of virtual time an answer is waited for.
+/// The timeout for a response, in milliseconds of virtual time.
 const PATIENCE: usize = 10_000;
 
 /// A POST by HTTP/1.1 on a connection of its own.
@@ -49,7 +48,7 @@ fn fields(metadata: &Value) -> impl Iterator<Item = (&str, &str)> {
     fields.map(|(name, value)| (name.as_str(), value.as_str().expect("metadata is text")))
 }
 
-/// The answer, once all of it has come.
+/// Parses a response. Returns `None` until it is complete.
 fn parsed(answer: &[u8]) -> Option<Value> {
     let text = std::str::from_utf8(answer).expect("answers are text");
     let (head, body) = text.split_once("\r\n\r\n")?;
@@ -114,7 +113,7 @@ pub(crate) fn grpc(
     json!({"code": 0, "message": message, "response": content})
 }
 
-/// What a call was answered.
+/// The response to a gRPC call.
 struct Received {
     fields: http::HeaderMap,
     body: BytesMut,

@@ -1,4 +1,4 @@
-//! How a recorded answer is compared with one that came (the corpus' README, placeholders).
+//! Compares actual responses with recorded ones. The corpus's README describes the placeholders.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
-/// Fields that later releases have added: extra, never wrong.
+/// Fields that later etcd releases have added. A response may have them even if the recording does not.
 const ADDED_LATER: [&str; 4] = ["hash_revision", "storageVersion", "dbSizeQuota", "downgradeInfo"];
 
-/// What earlier answers told, by name.
+/// Values captured from earlier responses, by name.
 pub(crate) type Captured = BTreeMap<String, String>;
 
 /// A request with its placeholders resolved.
@@ -33,7 +33,7 @@ pub(crate) fn expanded(value: &Value, start: i64, captured: &Captured) -> Value 
 
 fn expanded_text(text: &str, start: i64) -> String {
     if let Some(offset) = text.strip_prefix("@auth+") {
-        // Every scenario begins on a member without users.
+        // Every scenario begins on a member without users, whose auth revision is 1.
         let offset: u64 = offset.parse().expect("an offset is a number");
         return (1 + offset).to_string();
     }
@@ -49,7 +49,7 @@ fn expanded_text(text: &str, start: i64) -> String {
     }
 }
 
-/// Sixteen letters and a place in the log.
+/// Whether the text has the form of a simple token: sixteen letters and a log index.
 fn is_token(text: &str) -> bool {
     let Some((letters, place)) = text.split_once('.') else { return false };
     letters.len() == 16
@@ -62,7 +62,7 @@ fn offset(text: &str) -> Option<i64> {
     text.strip_prefix('@')?.parse().ok()
 }
 
-/// What differs from the recorded answer, or from that of another release that is nearer.
+/// The differences from the closest recorded response. `expect_alt` holds those of other etcd releases.
 pub(crate) fn with_recorded(step: &Value, found: &Value, start: i64) -> Vec<String> {
     let others = step["expect_alt"].as_array().into_iter().flatten();
     let recorded = std::iter::once(&step["expect"]).chain(others);
@@ -70,7 +70,7 @@ pub(crate) fn with_recorded(step: &Value, found: &Value, start: i64) -> Vec<Stri
     differences.min_by_key(Vec::len).unwrap_or_default()
 }
 
-/// What differs in an answer to a step that may have a short list in any order.
+/// Like `differences`, but the step may allow a short list to be in any order.
 fn in_any_order(step: &Value, expected: &Value, found: &Value, start: i64) -> Vec<String> {
     let mut expected = expected.clone();
     let mut wrong = differences(&expected, found, start);
@@ -86,7 +86,7 @@ fn in_any_order(step: &Value, expected: &Value, found: &Value, start: i64) -> Ve
     wrong
 }
 
-/// What differs, with the place where it does.
+/// The differences between two values, each with its path.
 pub(crate) fn differences(expected: &Value, found: &Value, start: i64) -> Vec<String> {
     let mut differences = Vec::new();
     compare(expected, found, start, "$", &mut differences);
@@ -133,7 +133,7 @@ fn matches(text: &str, found: &Value, start: i64) -> bool {
         if part.starts_with("^[A-Za-z]{16}") {
             return found.as_str().is_some_and(is_token);
         }
-        // The expressions of the scenarios that are replayed are plain texts, and one for versions.
+        // In the replayed scenarios, every regular expression is a literal, except one that matches versions.
         let is_version = |text: &str| text.split('.').all(|number| number.parse::<u32>().is_ok());
         return found.as_str().is_some_and(|found| match part.starts_with("^[0-9]+") {
             true => is_version(found),

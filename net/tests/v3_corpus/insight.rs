@@ -1,5 +1,4 @@
-//! What people ask who look into a cluster (`docs/reference/diagnostics-api.md`), and the page
-//! that asks it.
+//! Tests of the diagnostics API (`docs/reference/diagnostics-api.md`), and of the dashboard that uses it.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -254,7 +253,7 @@ fn top_ranks_three_heavy_prefixes_of_both_apis() {
     assert!(prefixes[1]["bytes"].as_f64().is_some_and(|read| (20e3..21e3).contains(&read)));
 }
 
-/// Reads of small files do not come by the replica's queue, where all else is counted.
+/// Small v2 reads bypass the replica's queue, where all other requests are counted.
 #[test]
 fn top_counts_short_reads_of_v2() {
     let mut member = Member::started();

@@ -19,7 +19,7 @@ use member::Member;
 use serde_json::{Value, json};
 use wire::Wire;
 
-/// The scenarios that this build answers begin so, with or without `json-` before it.
+/// The name prefixes of the scenarios that are replayed. Each also matches after `json-`.
 const ANSWERED: [&str; 18] = [
     "kv-",
     "txn-",
@@ -40,7 +40,7 @@ const ANSWERED: [&str; 18] = [
     "grpc-health-list",
     "auth-",
 ];
-/// Those among them that need streams, other flags, or what is not built.
+/// Matching scenarios that are skipped, because they need streams, other flags or unimplemented features.
 const LATER: [&str; 10] = [
     "kv-delete-range",
     "lease-revoke-many-keys",
@@ -112,7 +112,7 @@ fn is_answered(name: &str) -> bool {
     ANSWERED.iter().any(begins) && !LATER.iter().any(begins)
 }
 
-/// Runs one scenario on a fresh member; tells what is wrong.
+/// Runs one scenario on a fresh member, and returns the mismatches.
 fn replay(wire: &Wire, steps: &[Value]) -> Vec<String> {
     let mut member = Member::started();
     let start = member.revision();
@@ -141,7 +141,7 @@ fn replay(wire: &Wire, steps: &[Value]) -> Vec<String> {
     wrong
 }
 
-/// Keeps the values that later steps name.
+/// Captures the values that later steps refer to.
 fn capture(step: &Value, answer: &Value, captured: &mut BTreeMap<String, String>) {
     let Some(wanted) = step["capture"].as_object() else { return };
     for (name, path) in wanted {

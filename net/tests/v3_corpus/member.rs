@@ -1,4 +1,4 @@
-//! A whole member in memory: a host, its connections, and a disk that answers at once.
+//! A whole member in memory: a host, its connections, and a disk that completes I/O at once.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use quorra_net::host::{
 const PEER_URL: &str = "http://127.0.0.1:2380";
 const CLIENT_URL: &str = "http://127.0.0.1:2379";
 
-/// The member and its world.
+/// A host, and the state that its driver would keep.
 pub(crate) struct Member {
     host: Host,
     now: Now,
@@ -33,7 +33,7 @@ impl Member {
         Self::with_page(Ui::Read)
     }
 
-    /// The same with this `--ui`.
+    /// Like `started`, with this `--ui`.
     pub(crate) fn with_page(ui: Ui) -> Self {
         let now = Now { monotonic: Instant(1 << 40), wall: WallTime(1_700_000_000_123_456_789) };
         let urls = vec![PEER_URL.to_owned()];
@@ -92,7 +92,7 @@ impl Member {
         }
     }
 
-    /// What came back since the last time.
+    /// The connection's output since the last call.
     pub(crate) fn take(&mut self, connection: u64) -> Vec<u8> {
         self.received.remove(&connection).unwrap_or_default()
     }
@@ -156,7 +156,7 @@ impl Member {
                 content.resize(content.len().max(start + bytes.len()), 0);
                 content[start..start + bytes.len()].copy_from_slice(&bytes);
             }
-            // Files read as zeros behind what was written.
+            // Files already read as zeros after the written part.
             DiskOp::Zero { .. } | DiskOp::Publish(_) | DiskOp::Room(_) | DiskOp::SetAside(_) => {}
             DiskOp::Remove(file) => drop(self.files.remove(&file)),
         }

@@ -24,7 +24,7 @@ impl Wire {
         Self(serde_json::from_str(&text).expect("the tables are JSON"))
     }
 
-    /// The messages of a method: its request's and its answer's.
+    /// The names of a method's request and response messages.
     pub(crate) fn method(&self, path: &str) -> (&str, &str) {
         let (service, method) = path[1..].split_once('/').expect("a path has two parts");
         let method = &self.0["services"][service][method];
@@ -42,7 +42,7 @@ impl Wire {
         })
     }
 
-    /// A message's bytes.
+    /// Encodes proto-JSON as protobuf.
     pub(crate) fn encode(&self, message: &str, value: &Value) -> Vec<u8> {
         let mut out = Vec::new();
         for field in self.fields(message) {
@@ -86,7 +86,7 @@ impl Wire {
         }
     }
 
-    /// A message's proto-JSON: zeros left out, messages that are present shown.
+    /// Decodes protobuf as proto-JSON. Zero values are omitted, but a nested message that is present is kept.
     pub(crate) fn decode(&self, message: &str, mut bytes: &[u8]) -> Value {
         let mut object = Map::new();
         while !bytes.is_empty() {
@@ -138,7 +138,7 @@ impl Wire {
     }
 }
 
-/// A number, or one as text; negative ones in two's complement, as protobuf has them.
+/// Reads a JSON number or numeric string. Negative values become two's complement, as in protobuf.
 fn integer(value: &Value) -> u64 {
     let text = value.as_str().map_or_else(|| value.to_string(), ToOwned::to_owned);
     let signed = text.parse::<i64>().map(i64::cast_unsigned);

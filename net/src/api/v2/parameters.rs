@@ -211,7 +211,7 @@ mod tests {
 
     #[test]
     fn the_first_failure_in_the_order_of_etcd_answers() {
-        // Each row's failure comes before those of the rows behind it.
+        // Each row's error takes precedence over those of the later rows.
         let rows = [
             ("x=%zz", Code::INVALID_FORM, "invalid URL escape \"%zz\""),
             ("prevIndex=x", Code::INDEX_NOT_A_NUMBER, "invalid value for \"prevIndex\""),
@@ -233,7 +233,8 @@ mod tests {
         ];
         let mut behind = String::new();
         for (query, code, cause) in rows.iter().rev() {
-            // The last three rows are about one name, whose first value wins.
+            // The last three rows cannot be combined: they all set `refresh`, and only its first value
+            // counts.
             behind = if query.starts_with("refresh") {
                 (*query).to_owned()
             } else {

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::*;
 
-/// The answer to one request, on a connection of its own.
+/// Sends one request on a new connection, and returns the response.
 pub(super) fn ask(driver: &mut Driver, line: &str, fields: &str, body: &str) -> String {
     let id = ConnectionId(1_000);
     driver.open(id);

@@ -69,7 +69,7 @@ fn fill(driver: &mut Driver, hundreds: usize) {
     }
 }
 
-/// How many requests of the connection succeed in so many tenths of a second.
+/// The number of the connection's requests that succeed in `tenths` tenths of a second.
 fn served(driver: &mut Driver, tenths: usize) -> usize {
     driver.settle();
     (0..tenths).for_each(|_| driver.run(Duration::from_millis(100)));

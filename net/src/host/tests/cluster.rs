@@ -1,4 +1,4 @@
-//! Several members in virtual time, with disks, links and clocks that can be made bad.
+//! Several members in virtual time, with fault injection for disks, links and clocks.
 
 use serde_json::Value;
 
@@ -7,15 +7,15 @@ use super::*;
 /// A message up to this size counts as a heartbeat or similar, and not as a batch of entries.
 const SHORT_BYTES: usize = 1_000;
 
-/// A member's place in the cluster, and one of its connections.
+/// A member's index in the cluster, and one of its connections.
 type End = (usize, ConnectionId);
 
 pub(super) struct Node {
     pub(super) host: Host,
-    /// As by SIGSTOP: its connections stay open.
+    /// The member is paused as by SIGSTOP, so its connections stay open.
     pub(super) is_frozen: bool,
     pub(super) sync: Duration,
-    /// How long everything takes to reach it, and what long messages take beyond that.
+    /// The latency of all messages to this member, and the additional latency of long ones.
     pub(super) latency: Duration,
     pub(super) congestion: Duration,
     pub(super) clock_ahead: Duration,
@@ -30,16 +30,16 @@ pub(super) struct Cluster {
     pub(super) nodes: Vec<Node>,
     urls: Vec<String>,
     time: Instant,
-    /// Numbers events and connections.
+    /// The counter from which events and connections get their numbers.
     serial: u64,
     events: BTreeMap<(Instant, u64), (usize, Event)>,
-    /// The other end, and when the last bytes arrive there.
+    /// For each end of a connection: the other end, and when the last bytes sent arrive there.
     wires: BTreeMap<End, (End, Instant)>,
     answers: BTreeMap<End, Vec<u8>>,
 }
 
 impl Cluster {
-    /// Members on machines of their own.
+    /// A cluster of `size` members, each on a separate machine.
     pub(super) fn of(size: usize) -> Self {
         Self::with(&["a:1", "b:1", "c:1", "d:1", "e:1"][..size], |_, _| {})
     }
@@ -90,7 +90,7 @@ impl Cluster {
         Now { monotonic: self.time, wall: WallTime(wall.0.cast_signed()) }
     }
 
-    /// Asks the gateway, and lets time pass until it answers.
+    /// Sends a request to the gateway, and advances the time until the response arrives.
     pub(super) fn post(&mut self, place: usize, path: &str, body: &Value) -> Value {
         let call = self.send(place, path, body);
         self.response(call)

@@ -7,7 +7,7 @@ const OTHER: ConnectionId = ConnectionId(2);
 const THIRD: ConnectionId = ConnectionId(4);
 
 impl Driver {
-    /// Everything that was answered to a call of the v3 API.
+    /// Calls the v3 API, and returns all output that the connection has received.
     fn call(&mut self, id: ConnectionId, path: &str, body: &str) -> String {
         self.send(id, post(path, body).as_bytes());
         self.settle();
@@ -32,7 +32,7 @@ impl Driver {
     }
 }
 
-/// The lock `m`, for this lease.
+/// The body of a request for the lock `m` with this lease.
 fn lock(lease: i64) -> String {
     format!(r#"{{"name":"bQ==","lease":{lease}}}"#)
 }

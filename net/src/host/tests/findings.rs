@@ -1,4 +1,4 @@
-//! Each finding is provoked, and exactly it appears; a healthy cluster has none.
+//! Provokes each finding, and checks that no other appears. A healthy cluster has none.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -11,7 +11,7 @@ use crate::tls::Expiry;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The reference has a section for the finding, which names its severity.
+/// Asserts that the reference has a section for the finding, and that the section names its severity.
 #[track_caller]
 fn assert_documented(finding: &Value) {
     let page = include_str!("../../../../docs/reference/findings.md");
@@ -26,7 +26,7 @@ fn assert_documented(finding: &Value) {
 }
 
 impl Cluster {
-    /// The first of the findings of a member, which must be these.
+    /// Asserts that a member reports exactly the `expected` findings, and returns the first.
     #[track_caller]
     fn finds(&mut self, place: usize, expected: &[&str]) -> Value {
         let told = self.post(place, "quorra/findings", &json!({}));
@@ -48,7 +48,7 @@ impl Cluster {
         }
     }
 
-    /// One member with a quota of a megabyte, whose hours pass quickly.
+    /// A single member with a quota of a megabyte, configured so that hours are quick to simulate.
     fn small() -> Self {
         Self::with(&["a:1"], |host, replica| {
             (host.quota_bytes, replica.quota_bytes) = (Some(1_000_000), Some(1_000_000));

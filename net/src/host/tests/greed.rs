@@ -10,7 +10,7 @@ pub(super) fn frame(kind: u8, flags: u8, stream: u8, payload: &[u8]) -> Vec<u8> 
     [&length[..], &[kind, flags, 0, 0, 0, stream], payload].concat()
 }
 
-/// A gRPC call that goes on, with these messages.
+/// The frames of a gRPC call that sends these messages and leaves its stream open.
 pub(super) fn call(stream: u8, path: &str, messages: &[Vec<u8>]) -> Vec<u8> {
     let length = u8::try_from(path.len()).expect("it is short");
     let head = [b"\x83\x86\x04", &[length][..], path.as_bytes(), b"\x01\x01h"].concat();

@@ -1,4 +1,4 @@
-//! `quorra.Insight` over gRPC, its streams, and who is shown what.
+//! Tests of `quorra.Insight`: gRPC calls, streams and authorization.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -114,7 +114,7 @@ fn a_timeline_tells_each_event_once_and_an_absence_again_when_it_ends() {
     let asked = json!({ "stream": true, "since": driver.now.wall.0 / 1_000_000 });
     driver.look(C, "timeline", "", &asked.to_string());
     driver.run(SECOND);
-    // A clock that is set back hides nothing.
+    // Setting the wall clock back must not hide events.
     driver.host.statistics.story.synced(WallTime(0), away, SECOND);
     driver.run(SECOND);
     driver.host.statistics.story.returned(driver.now.wall, away);

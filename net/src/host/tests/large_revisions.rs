@@ -13,7 +13,7 @@ use crate::proto::{WatchCreateRequest, WatchRequest, WatchRequestKind, WatchResp
 
 const WRITER: ConnectionId = ConnectionId(2);
 const KEYS: usize = 300;
-/// The revision that deletes them.
+/// The revision that deletes the test's keys.
 const DELETION: i64 = 302;
 
 impl Driver {
@@ -76,7 +76,7 @@ impl Driver {
         self.written.remove(&C).unwrap_or_default()
     }
 
-    /// The header's revision and the number of events in each complete chunk, but for the first.
+    /// The header's revision and the number of events in each complete chunk except the first.
     fn read_chunks(&mut self) -> Vec<(i64, usize)> {
         let text = String::from_utf8(self.read_all()).expect("JSON is text");
         assert!(!text.contains("fragment") && !text.contains("error"));

@@ -1,4 +1,4 @@
-//! Large reads and events of v2 keys, and what they cost others.
+//! Large v2 reads and events, and their effect on other clients.
 
 use super::*;
 
@@ -19,7 +19,7 @@ fn with_keys() -> Driver {
     driver
 }
 
-/// The content of a chunked answer, and what comes behind it.
+/// Decodes a chunked response. Returns its body, and the text that follows it.
 fn unchunked(answer: &str) -> (String, &str) {
     let (head, mut rest) = answer.split_once("\r\n\r\n").expect("a head ends");
     assert!(head.contains("Transfer-Encoding: chunked"), "{head}");
@@ -84,7 +84,7 @@ fn a_reader_that_vanishes_leaves_no_listing_behind() {
             driver.settle();
             assert_eq!(driver.host.replica.state().v2().listings(), 1);
         }
-        // The other read is still on its way.
+        // With the other target, the connection closes while the read is still pending.
         driver.input(Input::Closed(id));
         driver.settle();
         assert_eq!(driver.host.replica.state().v2().listings(), 0);
@@ -270,7 +270,7 @@ fn a_long_value_counts_once_and_only_who_does_not_read_it_has_to_go() {
         assert!(driver.text(reader).ends_with("}\n\r\n"), "event {puts} is whole");
         driver.written.clear();
     }
-    // All events but the first have the value before them, too.
+    // Every event except the first also carries the previous value.
     assert_eq!(puts, limits::BACKLOG_BYTES_MAX / (2 * VALUE_BYTES) + 1);
     assert!(driver.closed.keys().eq(&stalled) && driver.host.backlog.bytes() == 0);
 }

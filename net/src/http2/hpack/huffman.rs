@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn padding_is_short_and_all_ones() {
-        // 'a' is 00011; three ones pad it, anything else does not.
+        // 'a' is 00011. The only valid padding is three one bits.
         assert_eq!(decoded(&[0b0001_1111]).as_deref(), Ok(&b"a"[..]));
         assert_eq!(decoded(&[0b0001_1110]), Err(Malformed::Huffman));
         assert_eq!(decoded(&[0b0001_1111, 0xff]), Err(Malformed::Huffman));

@@ -300,8 +300,8 @@ mod tests {
         );
     }
 
-    /// Two bytes could have a name of four thousand copied into the table, half a million times in
-    /// one block.
+    /// Two bytes of input can copy a 4,000-byte name into the dynamic table. Without a limit, one header
+    /// block could do that half a million times.
     #[test]
     fn a_block_that_fills_the_table_again_and_again_is_refused() {
         let mut decoder = Decoder::default();

@@ -1,10 +1,10 @@
-//! Clients that send what costs them little and the server much.
+//! Input that is cheap for a client to send and expensive for the server to process.
 
 use quorra_core::time::Duration;
 
 use super::*;
 
-/// A frame.
+/// Encodes an HTTP/2 frame.
 fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let mut frame = (payload.len() as u32).to_be_bytes()[1..].to_vec();
     frame.extend_from_slice(&[kind, flags]);
@@ -20,7 +20,7 @@ fn greeted() -> Connection {
     server
 }
 
-/// The streams of the output's frames of that kind.
+/// The stream IDs of the output's frames of type `kind`.
 fn streams(server: &mut Connection, kind: u8) -> Vec<u32> {
     let frames = frames(server.output());
     server.output().clear();
@@ -42,8 +42,8 @@ fn empty_frames_are_bounded() {
     }
 }
 
-/// A head of a few bytes, each of which stands for a field of four thousand that the table remembers
-/// from the first stream. More of the request may follow.
+/// An HPACK bomb: each byte references a 4,000-byte field that the first stream has put into the dynamic
+/// table. With `more`, the stream stays open.
 fn bomb(stream: u32, fields: usize, more: bool) -> Vec<u8> {
     const FIELD: u8 = 0x80 | 62;
     let mut block = vec![0x82, 0x86, 0x84];
@@ -74,8 +74,8 @@ fn compressed_fields_count_as_what_they_are() {
     assert!(streams(&mut server, RESET).is_empty());
 }
 
-/// What one connection sends at once can be more work than a turn has time for. It is read in
-/// slices, and the connection no further meanwhile.
+/// One read can hold more work than fits in an event-loop iteration. It is parsed in slices, and the socket
+/// is not read meanwhile.
 #[test]
 fn heads_that_are_much_work_are_read_in_slices() {
     let heads: Vec<u8> = (0..1_000).flat_map(|n| bomb(2 * n + 1, 3, false)).collect();
@@ -102,7 +102,7 @@ fn heads_that_are_much_work_are_read_in_slices() {
 #[test]
 fn requests_that_are_reset_wait_in_bounded_number() {
     let mut server = greeted();
-    // As long as these are not read, nothing further is begun.
+    // While these responses are unread, the server delivers no further request.
     (0..65).for_each(|n| server.receive(NOW, &get(2 * n + 1)));
     while let Some(Event::Request(id, _)) = server.next_event(NOW) {
         let body = Body::Lazy(Box::new(Counting(10_000_000)));
@@ -205,7 +205,7 @@ fn small_calls_pass_large_responses() {
     let get = ("KV/Range", &b"\x0a\x01a"[..]);
     let list_in_txn = ("KV/Txn", &b"\x12\x08\x0a\x06\x0a\x01a\x12\x01z"[..]);
     let put_in_txn = ("KV/Txn", &b"\x12\x05\x12\x03\x0a\x01a"[..]);
-    // The class of these transactions fills up, and that of the gets does not.
+    // The request class of these transactions reaches its limit, and that of the gets does not.
     for n in 0..1_300 {
         send(&mut server, 2 * n + 1, if n < 200 { get } else { list_in_txn }, true);
     }

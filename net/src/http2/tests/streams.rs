@@ -179,7 +179,7 @@ fn a_held_calls_client_is_given_no_window() {
         server.output().clear();
         sent.iter().filter(|frame| (frame.0, frame.2) == (8, 1)).count()
     };
-    // All of the window but a little.
+    // Use up nearly all of the flow-control window.
     for _ in 0..65_000 / 205 {
         server.receive(NOW, &large);
         assert!(told(&mut server).is_empty());

@@ -69,8 +69,8 @@ mod tests {
         Span { term: Term(term), first: Index(first), last: Index(last) }
     }
 
-    /// A follower behind a slow link was sent the same 88 entries with every heartbeat, faster
-    /// than the link could carry them: eleven megabytes waited, and heartbeats behind them.
+    /// Entries that are still queued must not be queued again. On a slow link, resending them with every
+    /// heartbeat would build up megabytes of backlog.
     #[test]
     fn entries_are_held_until_their_last_byte_is_taken() {
         let mut backlog = Backlog::default();

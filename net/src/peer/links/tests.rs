@@ -24,7 +24,7 @@ struct World {
     accepted: u64,
     /// Partitioned members. Their connections stay open.
     silent: BTreeSet<MemberId>,
-    /// What a connection carries in a turn.
+    /// The number of bytes that a connection transfers in one step.
     width: usize,
     /// The cluster key that members start with.
     key: Option<PeerKey>,
@@ -230,8 +230,8 @@ fn append(index: u64, bytes: usize) -> Message {
     })
 }
 
-/// Over a slow link, heartbeats and read rounds waited behind up to 16 MiB of entries: reads timed
-/// out, and leaders resigned. Now they have a connection of their own.
+/// Heartbeats and read confirmations use a separate connection. Behind up to 16 MiB of entries on a slow
+/// link, they would be so late that reads time out and the leader steps down.
 #[test]
 fn a_heartbeat_overtakes_a_full_window_of_entries() {
     let mut world = World::new(&[1, 2]);
@@ -338,7 +338,7 @@ fn a_member_that_knows_nobody_yet_is_found_by_those_who_know_it() {
     for expected in ["1 up 3 1", "2 up 3 2", "3 up 1 0", "3 up 2 0"] {
         assert!(seen.contains(&expected.to_owned()), "{expected}: {seen:?}");
     }
-    // Its log names some of them, and one that is not there any more.
+    // Member 3's log lists only some of the current members, and one that has since left.
     let now = world.now;
     world.member(MemberId(3)).set_members(now, &membership(&[1, 9]));
     world.run(Duration::from_secs(2));
@@ -413,7 +413,7 @@ fn a_welcome_from_an_earlier_start_shows_a_copy_only_if_that_had_called_before()
         for call in calls {
             world.member(me).receive(now, call, earlier.output(call), &mark);
         }
-        // The later start connects again.
+        // The later incarnation reconnects.
         world.wires.clear();
         world.start(2, 2, &membership(&[1, 2]));
         world.run(STEP);

@@ -16,7 +16,7 @@ fn directory(files: &[File], has_run: bool, began_with_data: bool, record: &Reco
     Facts { found, last_start, began_with_data, is_removed: false, record: record.clone() }
 }
 
-/// Each possible response leads from this request to its step.
+/// Asserts that each possible response to `request` leads to the expected step.
 fn assert_continues(facts: &Facts, flags: &Flags, request: Next) {
     let initial = founder(&[], [&Vec::new()], "token");
     let joining = Bootstrap { members: Vec::new(), ..initial };

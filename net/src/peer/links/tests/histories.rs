@@ -1,4 +1,4 @@
-//! Callers that do not say which history they have, like those of versions before 0.3.0.
+//! Peers whose handshake names no history, as in versions before 0.3.0.
 
 use quorra_core::history::{Foundation, HistoryId, Root, Stage, Standing};
 
