@@ -15,7 +15,7 @@ use quorra_core::wal::{Identity, Recovered, Recovery, Step, Wal};
 const SEGMENT_BYTES: u64 = 64 << 10;
 const ENTRIES_EACH_START: u64 = 400;
 
-/// One start of a member that only writes.
+/// One run of a member that only writes its WAL.
 struct Member {
     disk: Disk,
     woken: Receiver<()>,

@@ -1,5 +1,7 @@
-//! The server's allocator returns the pages of deleted small records, although survivors were among them.
-//! This is the only test of its process, because it measures the process.
+//! The server's allocator releases the pages of deleted small records, even if live records were interleaved
+//! with them.
+//!
+//! This binary has only one test, because the test measures the whole process.
 
 #![cfg(all(feature = "jemalloc", target_os = "linux"))]
 

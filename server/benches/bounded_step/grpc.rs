@@ -1,7 +1,7 @@
-//! gRPC calls on a connection of their own, whose answers are counted and thrown away.
+//! gRPC calls on a dedicated connection. Their responses are measured and discarded.
 //!
-//! The client allows the server as much as HTTP/2 can say, so it never has to open a window: how
-//! fast it reads from its socket is all that holds the server back.
+//! The client announces HTTP/2's largest flow-control windows, so it never has to update them. The only
+//! backpressure on the server is how fast the client reads its socket.
 
 use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;
@@ -24,12 +24,12 @@ const END_HEADERS: u8 = 4;
 /// How fast an answer is read.
 #[derive(Clone, Copy)]
 pub(crate) struct Pace {
-    /// At most so much.
+    /// The maximum read rate.
     pub(crate) bytes_per_second: u64,
 }
 
 impl Pace {
-    /// As fast as it comes.
+    /// No rate limit.
     pub(crate) const FAST: Self = Self { bytes_per_second: u64::MAX };
 
     fn keep(self, start: Instant, bytes: usize) {
@@ -41,7 +41,7 @@ impl Pace {
 /// Calls that are sent together.
 const BATCH: usize = 250;
 
-/// Calls a method of `etcdserverpb`, such as `KV/Range`; how many bytes its answer has.
+/// Calls a method of `etcdserverpb`, such as `KV/Range`, and returns the response's size in bytes.
 pub(crate) fn call(address: &str, method: &str, message: &[u8], pace: Pace) -> usize {
     let mut reader = connect(address);
     reader.get_mut().write_all(&request(1, address, method, message)).expect("the member reads");
@@ -77,7 +77,7 @@ fn connect(address: &str) -> BufReader<TcpStream> {
     BufReader::with_capacity(256 << 10, stream)
 }
 
-/// Reads until a stream ends; how many bytes of messages came.
+/// Reads until a stream ends, and returns the number of message bytes.
 fn read_answer(reader: &mut BufReader<TcpStream>, pace: Pace) -> usize {
     let start = Instant::now();
     let mut bytes = 0;

@@ -1,4 +1,4 @@
-//! The JSON gateway, and the v2 API, by HTTP/1.1 on connections that are kept.
+//! A client of the JSON gateway and the v2 API, over persistent HTTP/1.1 connections.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-/// A connection that asks one thing after another.
+/// A connection with one request in flight at a time.
 pub(crate) struct Connection {
     address: String,
     reader: BufReader<TcpStream>,
@@ -33,7 +33,7 @@ impl Connection {
         self.reader.get_mut().write_all(request.as_bytes()).expect("the member reads");
     }
 
-    /// Reads the head; how long the body is, if that is told.
+    /// Reads a response's head, and returns its `Content-Length`, if any.
     fn head(&mut self) -> Option<usize> {
         let mut length = None;
         let mut line = String::new();
@@ -49,7 +49,7 @@ impl Connection {
         length
     }
 
-    /// Asks the gateway, and waits for a small answer.
+    /// Sends a request to the gateway, and waits for its response, which must be small.
     pub(crate) fn ask(&mut self, path: &str, body: &str) -> Vec<u8> {
         self.send("POST", path, body);
         self.answer()
@@ -70,7 +70,7 @@ impl Connection {
         assert_eq!(created.take(keys.len()).count(), keys.len(), "every watch is created");
     }
 
-    /// Reads an answer of any length and keeps nothing of it; how many bytes its body had.
+    /// Reads and discards a response of any length. Returns the size of its body.
     fn skip_answer(&mut self) -> usize {
         if let Some(length) = self.head() {
             self.skip(length);
@@ -102,12 +102,12 @@ impl Connection {
     }
 }
 
-/// Bytes, as the gateway writes them.
+/// Encodes bytes in base64, as the gateway does.
 pub(crate) fn bytes(bytes: &[u8]) -> String {
     STANDARD.encode(bytes)
 }
 
-/// Reads all keys; how many bytes that took.
+/// Reads all keys, and returns the response's size in bytes.
 pub(crate) fn range_of_all(address: &str) -> usize {
     let mut connection = Connection::open(address);
     let (key, end) = (bytes(b"bench/"), bytes(b"bench0"));

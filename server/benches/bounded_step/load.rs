@@ -1,4 +1,4 @@
-//! Keys for the cases to work on, and the checkpoints that writing them brings about.
+//! Writes the keys for the benchmark's cases, and waits for the checkpoints that this causes.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ pub(crate) fn all(address: &str, keys: usize, lease: u64) {
     grpc::call_each(address, "KV/Put", (0..keys).map(|key| messages::put(key, lease)));
 }
 
-/// Grants leases with one key each, which all end within the second behind `end`.
+/// Grants leases with one key each, which all expire within a second after `end`.
 pub(crate) fn leases(address: &str, count: usize, end: Instant) {
     let ids = || (1..).take(count);
     let left = || end.saturating_duration_since(Instant::now()).as_secs() + 1;
@@ -49,12 +49,12 @@ pub(crate) fn takes_checkpoint(cluster: &Cluster) -> bool {
     })
 }
 
-/// Waits until nobody writes a checkpoint any more.
+/// Waits until no member is writing a checkpoint.
 pub(crate) fn wait_for_checkpoints(cluster: &Cluster) {
     wait_for("checkpoints to be complete", || (!takes_checkpoint(cluster)).then_some(()));
 }
 
-/// Waits until every member has applied the same, and nobody writes a checkpoint.
+/// Waits until all members have the same applied index, and none is writing a checkpoint.
 pub(crate) fn wait_until_quiet(cluster: &Cluster) {
     wait_for("the members to be even", || {
         let applied = |member: &crate::cluster::Member| json::applied(&member.client.address);
@@ -63,6 +63,6 @@ pub(crate) fn wait_until_quiet(cluster: &Cluster) {
         others.iter().all(|other| applied(other) == index).then_some(())
     });
     wait_for_checkpoints(cluster);
-    // What the last case left to be dropped or removed is not the next one's.
+    // Let the previous case's cleanup finish, so that it is not measured in the next case.
     std::thread::sleep(Duration::from_millis(200));
 }

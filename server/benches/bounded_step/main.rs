@@ -31,7 +31,7 @@ use cluster::{Cluster, wait_for};
 use grpc::Pace;
 use puts::{Measured, Recording};
 
-/// What the 99th percentile of a small put may be.
+/// The limit on the p99 latency of a small put.
 const PUT_MAX: Duration = Duration::from_millis(20);
 /// How fast the slow reader takes its answer.
 const SLOW: Pace = Pace { bytes_per_second: 100 << 20 };
@@ -106,7 +106,7 @@ impl Bench {
         self.case(&format!("{leases} leases that end together"), wait_until_gone);
     }
 
-    /// The leader's.
+    /// The leader's client address.
     fn address(&self) -> &str {
         &self.cluster.members[self.leader].client.address
     }
@@ -119,7 +119,7 @@ impl Bench {
         println!("{:<44} {:>7.1}s", "(loading all keys)", start.elapsed().as_secs_f64());
     }
 
-    /// Asks the leader; how many bytes it answers.
+    /// Calls a method on the leader, and returns the response's size in bytes.
     fn ask(&self, method: &str, message: &[u8], pace: Pace) -> usize {
         grpc::call(self.address(), method, message, pace)
     }
@@ -141,7 +141,7 @@ impl Bench {
         assert!(bytes >= self.keys * 384, "{bytes} bytes cannot hold all keys and values");
     }
 
-    /// The log grows until a checkpoint is due; the case is what every member then does.
+    /// Grows the log until a checkpoint is due, and measures while the members write it.
     fn checkpoint(&self) {
         self.measure("checkpoint", |recording| {
             load::log_until(self.address(), || load::takes_checkpoint(&self.cluster));
@@ -165,7 +165,7 @@ impl Bench {
         load::wait_until_quiet(&self.cluster);
     }
 
-    /// The newest term of any member: every election begins one.
+    /// The highest term of any member. An increase reveals an election.
     fn terms(&self) -> u64 {
         let terms = self.cluster.members.iter().map(|member| json::term(&member.client.address));
         terms.max().expect("a cluster has members")

@@ -3,7 +3,7 @@
 use prost::encoding::encode_varint;
 
 const KEY: &[u8] = b"bench/";
-/// Behind every key that begins with [`KEY`].
+/// The range end that covers every key with the prefix [`KEY`].
 const RANGE_END: &[u8] = b"bench0";
 
 fn put_bytes(out: &mut Vec<u8>, field: u8, bytes: &[u8]) {
@@ -17,7 +17,7 @@ fn put_number(out: &mut Vec<u8>, field: u8, number: u64) {
     encode_varint(number, out);
 }
 
-/// One of the keys, which are in the order of their numbers.
+/// The key with this number. Keys sort in the order of their numbers.
 pub(crate) fn key(number: usize) -> Vec<u8> {
     format!("bench/{number:026}").into_bytes()
 }
@@ -39,7 +39,7 @@ pub(crate) fn grant(lease: u64, seconds: u64) -> Vec<u8> {
     out
 }
 
-/// `RangeRequest` of at most `limit` keys from one on.
+/// `RangeRequest` of at most `limit` keys, starting at key `first`.
 pub(crate) fn page(first: usize, limit: usize) -> Vec<u8> {
     let mut out = Vec::new();
     put_bytes(&mut out, 1, &key(first));

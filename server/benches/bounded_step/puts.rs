@@ -8,14 +8,14 @@ use crate::json::{self, Connection};
 
 /// Clients in a closed loop.
 const CLIENTS: usize = 4;
-/// Connections are open and paths are warm before anything counts.
+/// The time for opening connections and warming caches before the measurement begins.
 pub(crate) const WARM_UP: Duration = Duration::from_millis(100);
 
 const WARMING_UP: u8 = 0;
 const RECORDING: u8 = 1;
 const OVER: u8 = 2;
 
-/// Switches the record on when the case begins.
+/// Lets a case start the recording of latencies.
 pub(crate) struct Recording {
     phase: AtomicU8,
     started: std::sync::OnceLock<Instant>,
@@ -28,7 +28,7 @@ impl Recording {
     }
 }
 
-/// What was seen of a case.
+/// The measurements of one case.
 pub(crate) struct Measured {
     pub(crate) took: Duration,
     /// In ascending order.
@@ -40,7 +40,7 @@ impl Measured {
         self.latencies.len()
     }
 
-    /// The latency that this share of the puts does not exceed; zero without any.
+    /// The latency quantile `share`, or zero if there were no puts.
     pub(crate) fn at(&self, share: f64) -> Duration {
         let position = (self.latencies.len() as f64 * share).ceil() as usize;
         self.latencies.get(position.saturating_sub(1)).copied().unwrap_or_default()

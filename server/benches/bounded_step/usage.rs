@@ -1,11 +1,11 @@
-//! What a member's process takes of the machine, as Linux tells it.
+//! The CPU and memory use of a member's process, as Linux reports them.
 
 use std::fs;
 use std::time::Duration;
 
 use crate::cluster::Member;
 
-/// The time that all its threads have run.
+/// The CPU time of all the member's threads.
 pub(crate) fn cpu(member: &Member) -> Duration {
     let threads = fs::read_dir(format!("/proc/{}/task", member.process_id())).expect("it runs");
     let nanoseconds = threads.filter_map(|thread| {
@@ -15,7 +15,7 @@ pub(crate) fn cpu(member: &Member) -> Duration {
     Duration::from_nanos(nanoseconds.sum())
 }
 
-/// By how many megabytes its resident memory was above what it is now, at most, during `work`.
+/// The peak growth of the member's resident memory during `work`, in megabytes.
 pub(crate) fn growth<T>(member: &Member, work: impl FnOnce() -> T) -> (f64, T) {
     const RESET_PEAK: &str = "5";
     let file = |name| format!("/proc/{}/{name}", member.process_id());

@@ -1,5 +1,5 @@
-//! What watchers cost while they wait: two single members take the same puts in turns, and only one
-//! of them is watched.
+//! Measures the cost of idle watchers. Two single members alternately receive the same puts, and only one of
+//! them has watchers.
 
 use crate::cluster::{Cluster, Member};
 use crate::json::Connection;

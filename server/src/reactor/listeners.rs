@@ -214,8 +214,8 @@ mod tests {
 
     use super::*;
 
-    /// Whoever came behind 128 others that were not accepted yet lost a second, until his system
-    /// tried again.
+    /// With a listen backlog of 128, further clients in a burst would wait a second for their SYN to be
+    /// retransmitted.
     #[test]
     fn a_burst_of_connections_may_wait() {
         let allowed = fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap_or_default();

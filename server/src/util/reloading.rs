@@ -117,7 +117,7 @@ mod tests {
         })
     }
 
-    /// As if the last look had been long ago.
+    /// Returns the value as if the interval between checks of the file had elapsed.
     fn later(text: &Reloading<String>) -> Arc<String> {
         let mut made = text.made.lock().expect("no other thread");
         made.checked -= CHECK_INTERVAL;

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use crate::binaries;
 use crate::cluster::{Cluster, wait_for};
 
-/// It is killed when this is dropped.
+/// A `quorractl` process that is killed when dropped.
 pub(crate) struct Background {
     child: Child,
     output: PathBuf,
@@ -19,7 +19,7 @@ impl Background {
         Self::start_at(cluster, &cluster.endpoints(), name, arguments)
     }
 
-    /// The same with these endpoints.
+    /// Like `start`, with these endpoints.
     pub(crate) fn start_at(
         cluster: &Cluster,
         endpoints: &str,

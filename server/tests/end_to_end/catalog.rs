@@ -14,7 +14,7 @@ use crate::locks::DETACH;
 
 const REGISTER: &str = "catalog register web 127.0.0.1:8080 --ttl 10m --check-interval 20ms";
 const KEY: &str = "/skydns/internal/svc/web/127-0-0-1-8080";
-/// Ends with the test's directory at the latest.
+/// A script that exits at the latest when the test's directory is deleted.
 const LOOP: &str = "echo started; while [ -e service ]; do sleep 0.1; done";
 
 pub(crate) fn send(process: &Background, signal: Signal) {
@@ -82,7 +82,7 @@ fn a_status_is_written_only_when_it_changes_and_a_drain_outlasts_it() {
     send(&service, Signal::TERM);
     assert_eq!(service.exit_code(), Some(0));
     check(cluster, "catalog list --all", 1, "no instance");
-    // As version 0.4.0 writes it.
+    // A record in the format of version 0.4.0.
     check(cluster, &format!(r#"put {KEY} {{"Addr":"127.0.0.1:8080","Metadata":null}}"#), 0, "OK");
     check(cluster, "catalog drain web 127.0.0.1:8080", 1, "quorractl 0.4.0");
     check(cluster, "catalog list --all", 0, "passing\n");

@@ -26,7 +26,7 @@ pub(crate) struct Directory(PathBuf);
 impl Directory {
     pub(crate) fn new(test: &str) -> Self {
         let path = std::env::temp_dir().join(format!("quorra-{test}-{}", std::process::id()));
-        // One may be left of an earlier process with the same id.
+        // An earlier process with the same PID may have left this directory behind.
         let _absent = fs::remove_dir_all(&path);
         fs::create_dir_all(&path).expect("the system's directory for temporary files takes one");
         Self(path)
@@ -50,7 +50,7 @@ const PORTS: Range<u32> = 22_000..32_000;
 /// URLs on loopback ports that were free just now; none is given out twice.
 pub(crate) fn free_urls(count: usize) -> Vec<Url> {
     static NEXT: AtomicU32 = AtomicU32::new(0);
-    // Other test processes begin elsewhere.
+    // Start at an offset that depends on the PID, so that concurrent test processes try different ports.
     let first = std::process::id().wrapping_mul(101);
     let candidates = std::iter::repeat_with(|| {
         let offset = first.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed));
@@ -130,7 +130,7 @@ impl Member {
         self.start_with(&[]);
     }
 
-    /// With these flags for this start only.
+    /// Starts the member with additional flags, for this start only.
     pub(crate) fn start_with(&mut self, flags: &[String]) {
         self.spawn(&mut Command::new(binaries::quorra()), flags);
     }
@@ -140,7 +140,7 @@ impl Member {
         self.spawn(&mut Command::new(program), &[]);
     }
 
-    /// In this working directory, and with the default data directory.
+    /// Starts the member in this working directory, with the default data directory.
     pub(crate) fn start_in(&mut self, directory: &Path) {
         self.spawn(
             Command::new(binaries::quorra()).current_dir(directory),
@@ -155,7 +155,7 @@ impl Member {
         self.spawn(Command::new("sh").args(program), &[]);
     }
 
-    /// With a command that already has its program, environment and working directory.
+    /// Starts the member from a command that already has its program, environment and working directory.
     pub(crate) fn spawn(&mut self, command: &mut Command, flags: &[String]) {
         let log = File::options().create(true).append(true).open(&self.log);
         let child = command
@@ -171,7 +171,7 @@ impl Member {
     /// `kill -9`.
     pub(crate) fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // It may have ended by itself.
+            // The process may have exited already.
             let _gone = child.kill();
             child.wait().expect("a child can be waited for");
         }
@@ -184,7 +184,7 @@ impl Member {
         self.wait_for_end()
     }
 
-    /// Waits until the process ends by itself.
+    /// Waits until the process exits by itself.
     pub(crate) fn wait_for_end(&mut self) -> ExitStatus {
         let mut child = self.child.take().expect("the member runs");
         wait_for("the process to end", || child.try_wait().expect("a child can be asked"))
@@ -222,7 +222,7 @@ impl Member {
         wait_for(&format!("{} to be healthy", self.name), || self.is_healthy().then_some(()));
     }
 
-    /// A JSON document that the member serves, if it does just now.
+    /// Fetches a JSON document from the member. Returns `None` if that fails.
     pub(crate) fn json(&self, path: &str) -> Option<Value> {
         let answer = self.get(path).ok()?;
         serde_json::from_slice(&answer.body).ok()
@@ -268,7 +268,7 @@ impl Cluster {
         Self::of(test, free_urls(size * 2).into_iter().map(secure).collect())
     }
 
-    /// Clients' URLs first, then the peers'.
+    /// `urls` holds the client URLs, followed by the peer URLs.
     fn of(test: &str, urls: Vec<Url>) -> Self {
         let size = urls.len() / 2;
         let directory = Directory::new(test);

@@ -166,7 +166,7 @@ fn other_writers_never_split_an_undo() {
     let value = |number| if number % 1000 == 0 { "MARKER" } else { "x" };
     (1000..2500).for_each(|number| write(cluster, &format!("prod/{number}"), value(number)));
     check(cluster, "config apply prod /app/", 0, "revision 2: 1500 created");
-    // The rival acts before each transaction. `#` stands for a new number each time.
+    // Another client runs `rival` before each transaction. `#` stands for a new number each time.
     for (rival, code, expected, missing) in [
         ("put /app/1700-heartbeat #", 0, "restored 1500 keys", "No differences"),
         ("put /app/#-new x", 2, "nothing was changed", "1500 to create"),

@@ -1,4 +1,4 @@
-//! `config render` keeps who may read its output, works in a container, and leaves no old copy.
+//! `config render` preserves its output's permissions, works in a container, and leaves no old copy.
 
 #![cfg(not(portable))]
 

@@ -21,7 +21,7 @@ pub(crate) fn mode(cluster: &Cluster, name: &str) -> u32 {
     fs::metadata(cluster.path().join(name)).expect(name).mode() & 0o777
 }
 
-/// The only member comes back without its data.
+/// Restarts the only member without its data.
 pub(crate) fn wipe(cluster: &mut Cluster) {
     let member = &mut cluster.members[0];
     member.kill();
@@ -146,7 +146,7 @@ fn a_dead_service_blocks_no_other_and_an_outage_removes_nothing() {
     let restarted = start(cluster, "restarted", line, &[]);
     wait_for_file(cluster, "out", "a1b345");
     drop(restarted);
-    // A single run forgets them.
+    // A run without `--watch` forgets the instances that were saved from before the wipe.
     check(cluster, line.trim_end_matches(" --watch"), 0, "Wrote");
     put(cluster, "c", 6);
     let _watcher = start(cluster, "last", line, &[]);

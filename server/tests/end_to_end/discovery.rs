@@ -111,7 +111,7 @@ fn three_members_form_by_a_url_of_ours_and_a_fourth_becomes_a_proxy_that_can_res
     fifth.start();
     proxies(&fifth);
     assert!(!fifth.log().contains("falling back"), "it never asked to be a member");
-    // A member with data asks the service no more.
+    // A member that has data no longer contacts the discovery service.
     drop(service);
     all[1].kill();
     all[1].start();
@@ -179,7 +179,7 @@ fn members_wait_for_a_service_that_starts_after_them() {
 struct Etcd(Child);
 
 impl Etcd {
-    /// One that serves v2 at these URLs; none if it is not installed here.
+    /// Starts an etcd that serves v2 at these URLs. Returns `None` if none is installed.
     fn start(
         directory: &Directory,
         name: &str,
@@ -208,7 +208,7 @@ impl Etcd {
 
 impl Drop for Etcd {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         let _gone = self.0.kill();
         let _ended = self.0.wait();
     }

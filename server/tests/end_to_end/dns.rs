@@ -93,7 +93,7 @@ fn run(room: &[&str], directory: &Directory, ending: &str, script: &str) -> Outp
     output
 }
 
-/// Forms three members, which are given these flags too, and asks them.
+/// A script that bootstraps three members with additional flags, and queries them.
 const FORM: &str = r#"
 for i in 1 2 3; do start $i --discovery-srv example.test $FLAGS; done
 start 4 --discovery-srv example.test --proxy on $FLAGS
@@ -108,7 +108,7 @@ ask 3 "/v2/keys/formed?quorum=true"
 ask 4 /v2/members
 "#;
 
-/// Finds the members as a client.
+/// A script in which a client discovers the members.
 const CONTROL: &str = r#"
 ETCDCTL_API=3 "$QUORRACTL" --discovery-srv example.test member list
 export ETCDCTL_API=2
@@ -170,7 +170,7 @@ fn three_members_form_by_service_records_over_tls() {
     let directory = Directory::new("dns-tls");
     let names = ["m1", "m2", "m3", "m4"].map(|name| format!("{name}.example.test"));
     let mut hosts: Vec<&str> = names.iter().map(String::as_str).collect();
-    // Where members dial from.
+    // The source address of peer connections, which the certificate must match too.
     hosts.push("127.0.0.1");
     certify(&directory, &hosts);
     let flags = "export CURL_CA_BUNDLE=ca.pem SSL_CERT_FILE=ca.pem\n\

@@ -6,7 +6,7 @@ use quorra_core::identity::MemberId;
 
 use crate::cluster::Cluster;
 
-/// What etcdctl prints; a failure shows both of its streams.
+/// Runs etcdctl, and returns its output. A failure shows both stdout and stderr.
 pub(crate) fn etcdctl(api: &str, endpoints: &str, arguments: &[&str], input: &str) -> String {
     let mut child = Command::new("etcdctl")
         .env("ETCDCTL_API", api)
@@ -93,6 +93,6 @@ fn etcdctl_writes_and_reads_v3_through_every_member() {
         assert_eq!(v3(&["member", "list"]).lines().count(), 3);
         assert!(v3(&["endpoint", "status", "-w", "table"]).contains(endpoint.as_str()));
     }
-    // Its verdict goes to stderr in some releases: the exit code says enough.
+    // Some releases print the result to stderr, so only the exit code is checked.
     etcdctl("3", &cluster.endpoints(), &["endpoint", "health"], "");
 }

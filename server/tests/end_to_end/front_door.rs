@@ -103,7 +103,7 @@ fn what_is_not_http_is_answered_or_closed_and_hurts_nobody() {
         stream.write_all(bytes).expect("the member reads");
         stream.shutdown(Shutdown::Write).expect("the connection is open");
         let mut answer = Vec::new();
-        // Cut off or answered: both are fine, as long as it ends.
+        // The member may respond or not, but it must close the connection.
         let end = stream.read_to_end(&mut answer);
         let timed_out = end.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock);
         assert!(!timed_out, "{bytes:?} is neither answered nor closed");

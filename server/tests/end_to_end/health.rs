@@ -79,7 +79,7 @@ fn doctor_compares_all_endpoints_that_it_is_given() {
     drop(other);
     assert_eq!(finding(&format!("{own},{foreign}"), &[], "endpoint-down")["level"], "warn");
 
-    // With another peer URL it cannot tell the others that it has removed them.
+    // With another peer URL, the forced member cannot notify the others that it has removed them.
     let (forced, peer) = (&mut cluster.members[0], crate::cluster::free_urls(1).remove(0));
     forced.kill();
     forced.start_with(&[

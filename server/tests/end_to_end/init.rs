@@ -269,7 +269,7 @@ fn a_lost_host_keeps_its_data_in_place_until_the_secure_cluster_accepts_it() {
     start(&mut survivor, "force-new-cluster: true");
     admin("ctl put key new");
     start(&mut lost, "");
-    // It exits once the verdict is stored.
+    // The member exits once it has stored the verdict between the two histories.
     lost.wait_for_end();
     let log = lost.log();
     let after = |start| {

@@ -25,19 +25,20 @@ use crate::volume::Volume;
 
 /// After this many lives, the test starts over with a new data directory.
 const LIVES_OF_A_MEMBER: u64 = 25;
-/// What a writer sends in one life: the usual run is quick, a long one passes several checkpoints.
+/// The bytes that a writer sends in one life: in a default run, and in a long run, which spans several
+/// checkpoints.
 const LIFE_BYTES: (usize, usize) = (16 << 20, 512 << 20);
 const LIFE_WRITES: u64 = 400;
 /// The largest values: the limits of a v2 form (10 MiB) and a v3 request (1.5 MiB), less room for other
 /// fields.
 const VALUE_BYTES_MAX: (u64, u64) = ((10 << 20) - 64, 1_572_864 - 256);
-/// How many directories are above the deepest keys. JSON of more levels than a few cannot be read
-/// as a tree: these are read one by one.
+/// The directory depths of the deepest keys. They are read one by one, because a recursive listing would be
+/// nested too deeply to parse.
 const DEPTHS: [usize; 3] = [9, 300, 900];
 /// A key must be gone this long after its TTL has expired, even across restarts.
 const GONE_AFTER: Duration = Duration::from_secs(3);
 
-/// How a life ends.
+/// How the member is stopped.
 #[derive(Clone, Copy, Debug)]
 enum End<'a> {
     Terminated,
@@ -83,7 +84,7 @@ fn a_member_starts_again_with_all_that_it_acknowledged() {
     }
 }
 
-/// One life, and the beginning of the next.
+/// Runs one life: writes, stops the member, restarts it, and checks its data.
 fn live(
     member: &mut Member,
     writers: &mut [Writer],
@@ -132,12 +133,12 @@ struct Write {
     changes: Changes,
 }
 
-/// Writes through one API, and knows what must be there.
+/// Writes through one API, and tracks the expected keys.
 struct Writer {
     api: Api,
     random: Random,
     pairs: Pairs,
-    /// A write that was not answered: it has happened as a whole, or not at all.
+    /// A write that got no response. It must have been applied completely or not at all.
     in_doubt: Option<Changes>,
     /// The expiration time of each key with a TTL.
     fleeting: BTreeMap<String, Instant>,
@@ -194,7 +195,7 @@ impl Writer {
         value
     }
 
-    /// A key that is there, below a prefix.
+    /// An existing key with this prefix, and its value.
     fn existing(&mut self, prefix: &str) -> Option<(String, String)> {
         let below: Vec<_> = self.pairs.iter().filter(|(key, _)| key.starts_with(prefix)).collect();
         let place = self.random.below(below.len().max(1) as u64);
@@ -280,11 +281,11 @@ impl Writer {
         Write { method: "POST", path: format!("/v3/kv/{call}"), body: body.to_string(), changes }
     }
 
-    /// All that the member has of this writer.
+    /// Reads all of this writer's keys from the member.
     fn found(&self, member: &Member) -> Pairs {
         let prefix = if self.api == Api::V2 { "w2/" } else { "w3/" };
         let found = self.api.local_pairs(member, prefix).expect("a healthy member answers");
-        // Only the member knows the names of keys in a queue; their values are different.
+        // The member chooses the names of in-order keys, so identify them by their values, which are unique.
         let mut found: Pairs = found
             .into_iter()
             .map(|(key, value)| match key.starts_with("w2/queue/") {

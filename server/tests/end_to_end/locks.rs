@@ -19,7 +19,7 @@ use crate::{relay, skipped};
 pub(crate) const JOB: &str =
     "touch busy; echo $ETCD_LOCK_KEY started; while [ -e busy ]; do sleep 0.1; done";
 
-/// Takes a process out of its job's process group, where quorractl can still find it then.
+/// Moves a process out of its job's process group, on platforms where quorractl can still find it afterward.
 pub(crate) const DETACH: &str = if cfg!(portable) { "" } else { "setsid" };
 
 /// The response of `quorractl ui` to a request with this secret.
@@ -205,7 +205,7 @@ fn a_limit_that_delays_the_release_does_not_fail_the_job() {
     let mut holder = Background::start(&cluster, "holder", &line);
     holder.wait_for_text("started");
     said(&cluster.endpoints(), "limit set 127.0.0.1 --bytes 1000", 0);
-    // The client's next request waits until this one is paid for.
+    // This put exceeds the rate limit, which delays the next request from the same address.
     said(&cluster.endpoints(), &format!("put large {}", "v".repeat(10_000)), 0);
     fs::remove_file(cluster.path().join("busy")).expect("the job has created it");
     assert_eq!(holder.exit_code(), Some(0), "{}", holder.output());
@@ -271,7 +271,8 @@ fn wait_for_end(child: u32) {
     });
 }
 
-/// The last job's predecessors leave before it has heard that it is in the queue.
+/// The earlier holders release the lock before the last job gets the response that confirms its place in the
+/// queue.
 #[test]
 fn the_fencing_token_rises_with_each_holder() {
     let cluster = Cluster::start("locks-token", 1);

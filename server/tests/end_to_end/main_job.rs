@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 use crate::api::{Api, Pairs};
 use crate::cluster::{Cluster, Member, PATIENCE, wait_for};
 
-/// How long the cluster may be without acknowledging after its leader was killed.
+/// The longest allowed time without an acknowledged write after the leader is killed.
 const FAILOVER_MAX: Duration = Duration::from_secs(3);
-/// The same, when the terms show that a vote was split.
+/// The same limit for a failover whose terms show a split vote.
 const SPLIT_FAILOVER_MAX: Duration = Duration::from_secs(5);
 /// Writers of each API.
 const WRITERS: usize = 2;
-/// Keeps a writer, with its connection for each write, from using up the machine's ports.
+/// A writer opens a connection for each write. The pause keeps it from exhausting the ephemeral ports.
 const WRITER_PAUSE: Duration = Duration::from_millis(4);
 
 /// What was acknowledged, by API.
@@ -114,7 +114,7 @@ fn count(acknowledged: &Acknowledged) -> usize {
     acknowledged.lock().expect("nobody panics holding it").values().map(BTreeMap::len).sum()
 }
 
-/// Every acknowledged write of both APIs is on every member.
+/// Asserts that every member has every acknowledged write of both APIs.
 fn check_all(cluster: &Cluster, acknowledged: &Acknowledged, round: usize) {
     let acknowledged = acknowledged.lock().expect("nobody panics holding it");
     for member in &cluster.members {

@@ -1,4 +1,4 @@
-//! Members that come, go, move and are replaced while the cluster serves.
+//! Members are added, removed, moved and replaced while the cluster serves clients.
 
 use std::fs;
 
@@ -37,7 +37,8 @@ fn remove(member: &Member, id: &str) {
     });
 }
 
-/// A healthy member may not have published its name yet, or not everybody has heard of it.
+/// Waits until `member` lists `name`, and returns its ID. Even a healthy member's name may not have reached
+/// every member yet.
 fn id_of(member: &Member, name: &str) -> String {
     wait_for(&format!("{name} in the list of {}", member.name), || {
         let members = member.json("/v2/members")?;
@@ -69,7 +70,7 @@ fn has_no_log(member: &Member) -> bool {
         .map_or(true, |mut files| files.next().is_none())
 }
 
-/// Waits until a member has this key on its own.
+/// Waits until the key is in the member's local state.
 fn wait_for_key(member: &Member, key: &str) {
     let (directory, _) = key.rsplit_once('/').expect("keys of these tests have a prefix");
     wait_for(&format!("{key} on {}", member.name), || {
@@ -87,7 +88,7 @@ fn an_added_member_joins_serves_and_goes_for_good_when_removed() {
     let urls = free_urls(2);
     let id = add(&cluster, 0, &urls[1]);
     let mut joining = newcomer(&cluster, "late", &urls[0], &urls[1]);
-    // It may die before anything of the log has come.
+    // A joining member may crash before it has received any entry.
     joining.start();
     wait_for("the newcomer's log", || joining.data_dir.join("member/wal").exists().then_some(()));
     joining.kill();
@@ -168,14 +169,14 @@ fn a_member_added_by_etcdctl_joins_with_what_etcdctl_prints() {
     assert_eq!(late.wait_for_end().code(), Some(0));
 }
 
-/// A log that grows past what a member keeps of it: the newcomer needs a snapshot.
+/// The log is compacted before the new member joins, so that member needs a snapshot.
 #[test]
 fn a_newcomer_catches_up_by_a_snapshot() {
     let cluster = Cluster::new("snapshot", 1);
     let mut cluster = cluster.with(&["--snapshot-count", "1"]);
     cluster.members[0].start();
     cluster.members[0].wait_until_healthy();
-    // Beyond the size of the log at which a checkpoint is written.
+    // Write enough to trigger a checkpoint.
     let value = "x".repeat(1 << 20);
     let writer = &cluster.members[0];
     std::thread::scope(|scope| {
@@ -229,7 +230,7 @@ fn a_dead_member_is_replaced_at_its_own_address() {
     replacement.start();
     replacement.wait_until_healthy();
     Api::V3.put(&replacement, "k/1", "v").expect("it writes");
-    // The cluster can lose another one now.
+    // The cluster tolerates one failure again.
     cluster.members[0].kill();
     wait_for("a write without the third", || Api::V3.put(&replacement, "k/2", "v").ok());
 }
@@ -446,8 +447,8 @@ fn a_member_joins_with_a_list_in_which_others_have_no_name_yet() {
     wait_for_key(&late, "joined/1");
 }
 
-/// A new member stayed unhealthy if its leader had been added late in the log: while it replayed the
-/// earlier changes, it forgot that it was connected to that leader.
+/// While a new member replays the membership changes from before its leader was added, it must not forget its
+/// connection to that leader, or it stays unhealthy.
 #[test]
 fn a_member_becomes_healthy_under_a_leader_that_joined_late() {
     let mut cluster = Cluster::start("late-leader", 1);

@@ -1,4 +1,4 @@
-//! Of two histories that meet, one stops serving. Its advice is followed as printed.
+//! When two histories meet, one stops serving. The tests follow the advice in its log literally.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -202,7 +202,7 @@ fn a_late_restored_host_with_one_peer_joins_when_the_operator_confirms() {
     restart_as_advised(late, "join-history");
     assert_eq!(local_value(late), "later");
 
-    // The flag is left on, and the next restore misses the first host.
+    // `--join-history` stays in the flags, and the next restore leaves out the first member.
     for member in [&mut *late, &mut *second] {
         restore(member, &file);
     }
@@ -230,7 +230,8 @@ fn a_copy_of_a_member_at_another_address_is_refused_and_the_member_goes_on() {
     put(original, "still here");
     assert_eq!(local_value(original), "still here");
 
-    // Unlike the member itself, a copy is forced even beside a running quorum.
+    // On a copy of the member, unlike on the original, `--force-new-cluster` works even while the others have
+    // quorum.
     copy.kill();
     copy.start_with(&["--force-new-cluster".into()]);
     copy.wait_until_healthy();
@@ -250,7 +251,7 @@ fn a_removed_member_serves_after_an_interrupted_forced_start() {
     member.start_with(&["--force-new-cluster".into()]);
     member.wait_until_healthy();
     member.kill();
-    // A forced start changes these two files after its WAL.
+    // A forced start changes these two files after its WAL. Reverting them simulates a crash in between.
     fs::write(&removed, "").expect("the directory is writable");
     fs::write(history, record).expect("the directory is writable");
 

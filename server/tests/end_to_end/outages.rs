@@ -136,7 +136,7 @@ fn a_command_passes_over_a_first_endpoint_that_hangs() {
     }
 }
 
-/// Only a renewal shows how long a lease lasts whose grant was answered late.
+/// If the response to a lease grant was delayed, only a keep-alive reveals the remaining TTL.
 #[test]
 fn a_lock_is_renewed_before_its_queue_is_read() {
     let cluster = Cluster::start("outages-renewal", 1);

@@ -1,5 +1,5 @@
-//! The recorded answers of etcd's v2 API (`conformance/v2`), each profile replayed over sockets
-//! against the kind of server that it is about. `conformance/profiles` does the same from outside.
+//! Replays each profile of the recorded v2 corpus (`conformance/v2`) over sockets, against the matching kind
+//! of server. `conformance/profiles` does the same from outside.
 
 use std::fs;
 use std::path::PathBuf;

@@ -5,7 +5,7 @@
 
 use std::fmt::Write as _;
 
-/// The fields of a message; none if the bytes are no message.
+/// Formats a message's fields. Returns `None` if the bytes are not a valid message.
 pub(crate) fn text(message: &[u8]) -> Option<String> {
     let mut text = String::new();
     fields(message, "", &mut text)?;
@@ -30,14 +30,14 @@ fn fields(mut message: &[u8], indent: &str, text: &mut String) -> Option<()> {
                     None => writeln!(text, "{indent}{field}: \"{bytes}\"").ok()?,
                 }
             }
-            // etcd's messages have no numbers of a fixed size.
+            // etcd's messages have no fixed-width fields.
             _ => return None,
         }
     }
     Some(())
 }
 
-/// Takes a number from the front.
+/// Consumes a varint from the start of `bytes`.
 fn varint(bytes: &mut &[u8]) -> Option<u64> {
     let mut number = 0;
     for shift in (0..u64::BITS).step_by(7) {

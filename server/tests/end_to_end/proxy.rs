@@ -57,7 +57,7 @@ fn a_proxy_follows_its_members_and_knows_them_after_a_restart() {
     }
     proxy.start();
     wait_for("a write after the restart", || is_written(&proxy.client, "a", "2"));
-    // A member that is removed is no endpoint any more.
+    // The proxy must drop a removed member from its endpoints.
     let gone = wait_for("the members", || {
         let members = cluster.members[1].json("/v2/members")?;
         let mut members = members["members"].as_array()?.iter();
@@ -86,7 +86,7 @@ impl Watch {
         Self(stream, Vec::new())
     }
 
-    /// Reads until this has come.
+    /// Reads until `text` has arrived.
     fn wait_for(&mut self, text: &str) {
         let mut buffer = [0; 4096];
         while !String::from_utf8_lossy(&self.1).contains(text) {
@@ -113,7 +113,8 @@ fn pass_everything(directory: &Directory, peer: &Url, member: &Url) {
             Watch::begin(&proxy.client, &path)
         })
         .collect();
-    // A stream that begins in the history gets one event of it and no more (etcd).
+    // As in etcd, a streaming watch that starts in the history gets only one event, so wait until all are
+    // registered.
     wait_for("the member to know all watches", || {
         let answer = client::get(member, "/v2/stats/store", REQUEST_TIMEOUT).ok()?;
         answer.text().contains("\"watchers\":300").then_some(())
@@ -143,12 +144,12 @@ fn watches_and_large_values_pass() {
     pass_everything(&directory, &member.peer, &member.client);
 }
 
-/// Debian's etcd, until it is dropped.
+/// A process of Debian's etcd that is killed when dropped.
 struct Etcd(Child);
 
 impl Drop for Etcd {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         let _gone = self.0.kill();
         self.0.wait().expect("a child can be waited for");
     }

@@ -48,7 +48,7 @@ impl Names {
         names
     }
 
-    /// An id in both spellings.
+    /// Adds placeholders for an ID in hexadecimal and in decimal.
     fn add(&mut self, id: u64, [hexadecimal, decimal]: [&'static str; 2]) {
         self.0.extend([
             (format!("{id:016x}"), hexadecimal),
@@ -59,7 +59,7 @@ impl Names {
 
     /// The command that a line of a transcript stands for.
     fn command(&self, line: &str) -> String {
-        // The last one counts: a transcript speaks of the lease that it has just been granted.
+        // The newest value wins, because a transcript refers to the lease that was granted last.
         let names = self.0.iter().rev().filter(|(_, name)| !name.ends_with("-DECIMAL"));
         names.fold(line.to_string(), |line, (own, name)| line.replace(name, own))
     }
@@ -71,7 +71,7 @@ impl Names {
             text = text.replace(own, name);
         }
         let lines = text.split_inclusive('\n').filter(|line| {
-            // The tools' own logs, and what stty says without a terminal.
+            // Drop the tools' own log lines, and the error that stty prints without a terminal.
             let logs = ["{\"level\":\"warn\"", "stty: ", "Warning: "];
             !logs.iter().any(|log| line.starts_with(log))
         });
@@ -88,7 +88,7 @@ impl Names {
     }
 }
 
-/// Replaces what stands between a mark and the first of these characters.
+/// Replaces the text between `begin` and the next character from `ends` with `TIME`.
 fn without(line: String, begin: &str, ends: &str) -> String {
     let Some(start) = line.find(begin).map(|at| at + begin.len()) else { return line };
     let Some(length) = line[start..].find(|character| ends.contains(character)) else {
@@ -130,7 +130,7 @@ fn steps(transcript: &str) -> Vec<Step> {
     steps
 }
 
-/// Words between spaces; single quotes hold them together.
+/// Splits a command at spaces, except inside single quotes.
 fn words(command: &str) -> Vec<String> {
     let mut words = vec![String::new()];
     for (at, part) in command.split('\'').enumerate() {
@@ -150,7 +150,7 @@ fn words(command: &str) -> Vec<String> {
     words.into_iter().filter(|word| quoted || !word.is_empty()).collect()
 }
 
-/// Gives a command to a tool, and adds to a transcript what it says.
+/// Runs a step's command with `tool`, and appends its output to the transcript.
 fn perform(tool: &str, step: &Step, member: &Member, names: &mut Names, transcript: &mut String) {
     let endpoint = match step.api.as_str() {
         "2" => member.client.to_string(),
@@ -166,7 +166,7 @@ fn perform(tool: &str, step: &Step, member: &Member, names: &mut Names, transcri
         .spawn()
         .expect("the tool starts");
     let mut stdin = child.stdin.take().expect("it was piped");
-    // Most commands end without reading it.
+    // Most commands exit without reading stdin.
     let _unread = stdin.write_all(step.input.as_bytes());
     drop(stdin);
     let output = child.wait_with_output().expect("a child can be waited for");
@@ -226,7 +226,7 @@ fn played(tool: &str, server: &str, name: &str, recorded: &str) -> String {
     transcript
 }
 
-/// Compares command by command: the first difference says which.
+/// Compares two transcripts command by command, so that a failure names the first command that differs.
 fn assert_same(tool: &str, recorded: &str, played: &str) {
     let parts = recorded.split("\n\n").zip(played.split("\n\n"));
     for (recorded, played) in parts {
@@ -331,7 +331,7 @@ fn said(endpoints: &str, arguments: &[&str]) -> (String, String, i32) {
     (text(output.stdout), text(output.stderr), code)
 }
 
-/// Lets quorractl watch until it has printed that much, then presses Ctrl-C.
+/// Runs a quorractl watch until it has printed as much as `expected`, and then sends SIGINT.
 fn watched(member: &Member, arguments: &[&str], changes: &[&[&str]], expected: &str) {
     let watchers = || member.json("/v2/stats/store").and_then(|stats| stats["watchers"].as_u64());
     let endpoint = member.client.to_string();
@@ -459,7 +459,7 @@ impl Talking {
         Self { child, lines: BufReader::new(stdout).lines() }
     }
 
-    /// Waits for as many lines as there are here, and compares them.
+    /// Reads as many lines as `expected` has, and compares them.
     fn expect(&mut self, expected: &[&str]) {
         for expected in expected {
             let line = self.lines.next().expect("quorractl goes on").expect("it prints text");
@@ -472,7 +472,7 @@ impl Talking {
         writeln!(stdin, "{line}").expect("quorractl listens");
     }
 
-    /// Ctrl-C; the exit code.
+    /// Sends SIGINT, and returns the exit code.
     fn interrupt(self) -> Option<i32> {
         self.signal("-INT")
     }
@@ -540,7 +540,7 @@ fn who_comes_second_gets_the_lock_or_the_lead_when_the_first_has_gone() {
     assert_eq!((two.interrupt(), observer.interrupt()), (Some(0), Some(0)));
 }
 
-/// Puts so many keys, more than one page holds.
+/// Puts `count` keys, to fill more than one page.
 fn fill(endpoint: &str, prefix: &str, count: usize) {
     for chunk in (0..count).collect::<Vec<_>>().chunks(100) {
         let puts: String = chunk.iter().map(|at| format!("put {prefix}{at:05} v\n")).collect();
@@ -577,7 +577,7 @@ fn long_ranges_come_in_pages_and_are_mirrored() {
         (said(&there, &["get", "copy/new"]).0 == "copy/new\nv\n" && new.is_empty()).then_some(())
     });
     assert_eq!(keys(&there, &["copy/"]), 1500);
-    // Not Ctrl-C: a shell's background job ignores that, and so do its children.
+    // Use SIGTERM, because a shell's background job and its children ignore SIGINT.
     assert_eq!(mirror.signal("-TERM"), None, "a signal ends it");
 }
 

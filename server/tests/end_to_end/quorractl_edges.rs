@@ -7,7 +7,7 @@ use std::process::Command;
 use crate::binaries;
 use crate::cluster::Cluster;
 
-/// Runs a line of words in the cluster's directory: the exit code, and all that was printed.
+/// Runs quorractl with the words of `line` in the cluster's directory. Returns the exit code and all output.
 fn run(cluster: &Cluster, line: &[u8]) -> (i32, String) {
     let output = Command::new(binaries::quorractl())
         .current_dir(cluster.path())

@@ -8,7 +8,7 @@ use std::thread;
 
 use crate::cluster::Member;
 
-/// Returns its URL. The first connection ends after so many bytes from the member.
+/// Starts a relay, and returns its URL. It closes the first connection after `bytes` bytes from the member.
 pub(crate) fn breaking_after(bytes: u64, member: &Member) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let url = format!("http://{}", listener.local_addr().expect("it is bound"));
@@ -30,8 +30,10 @@ pub(crate) fn breaking_after(bytes: u64, member: &Member) -> String {
     url
 }
 
-/// Returns its URL. It calls `before` when a client first sends `marker`, and then passes the request on.
-/// If `before` returns false, the connection ends instead of delivering the response.
+/// Starts a relay, and returns its URL.
+///
+/// The relay calls `before` when a client first sends `marker`, and then forwards the request. If `before`
+/// returns false, it closes the connection instead of delivering the response.
 pub(crate) fn intercepting(
     marker: &'static str,
     member: &Member,
@@ -41,7 +43,7 @@ pub(crate) fn intercepting(
     intercepting_each(marker, member, move || before.take().is_none_or(|before| before()))
 }
 
-/// The same for each time that a client sends `marker`.
+/// Like `intercepting`, but for each time that a client sends `marker`.
 pub(crate) fn intercepting_each(
     marker: &'static str,
     member: &Member,
@@ -96,7 +98,8 @@ pub(crate) fn intercepting_each(
     url
 }
 
-/// Returns its URL. Once the client has sent `trigger`, responses wait until the sender is dropped.
+/// Starts a relay, and returns its URL. Once the client has sent `trigger`, the relay holds responses back
+/// until the returned sender is dropped.
 pub(crate) fn delaying_after(trigger: &'static str, member: &Member) -> (String, Sender<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let url = format!("http://{}", listener.local_addr().expect("it is bound"));

@@ -176,7 +176,7 @@ fn a_backup_restores_at_every_point_and_is_continued() {
                 |it: &str| it.contains("leaves behind") || it.contains("--bump-revision");
             assert!(warnings.lines().all(is_usual), "{warnings}");
             let mut report: Value = serde_json::from_str(json).expect("JSON");
-            // They name the end of the backup, which moves.
+            // Ignore the warnings: they name the end of the backup, which moves.
             report["warnings"] = Value::Null;
             report
         };
@@ -188,7 +188,7 @@ fn a_backup_restores_at_every_point_and_is_continued() {
                 assert_eq!(report["restored_revision"], revision);
                 // The report has a hash of the state.
                 let time = report["time"].as_str().expect("a write has a time");
-                // A time also includes the empty entry of a later election.
+                // A restore to a time also includes the empty entry of a later election.
                 let mut at_time = restore(&["--at-time", time]);
                 at_time["point"] = report["point"].clone();
                 assert_eq!(at_time, report);

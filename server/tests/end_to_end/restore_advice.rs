@@ -1,4 +1,5 @@
-//! The point that a refused restore offers has all that the backup holds up to there.
+//! A refused restore suggests another restore point. That point must include every change in the backup up to
+//! it.
 
 use std::fs;
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -16,7 +16,7 @@ pub(crate) fn missing_tool(tool: &str) {
     report(&reason);
 }
 
-/// Returns `is_found`, after reporting a tool that is not.
+/// Reports the tool as missing unless `is_found`, and returns `is_found`.
 pub(crate) fn has_tool(tool: &str, is_found: bool) -> bool {
     if !is_found {
         missing_tool(tool);

@@ -1,4 +1,4 @@
-//! Snapshots, from one cluster to the next, and between etcd and us where it is installed.
+//! Restores snapshots into new clusters, and exchanges them with etcd if that is installed.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use crate::binaries;
 use crate::cluster::{Cluster, Member, REQUEST_TIMEOUT, wait_for};
 use crate::etcdctl::{etcdctl, is_installed};
 
-/// Asks a method of the gateway.
+/// Calls a method of the gateway.
 pub(crate) fn ask(
     client: &quorra::transport::urls::Url,
     path: &str,
@@ -52,7 +52,7 @@ pub(crate) fn facts(client: &quorra::transport::urls::Url) -> [String; 2] {
     [hash["hash"].to_string(), lease_keys(client)]
 }
 
-/// The same of one that may be etcd 3.4, whose gateway has no `HashKV`.
+/// Like `facts`, for a server that may be etcd 3.4, whose gateway has no `HashKV`.
 fn facts_by_etcdctl(client: &quorra::transport::urls::Url) -> [String; 2] {
     let told = etcdctl("3", &client.address, &["endpoint", "hashkv"], "");
     let (_, hash) = told.trim().split_once(", ").expect("an endpoint and its hash");
@@ -95,7 +95,7 @@ pub(crate) fn quorractl(arguments: &[&str]) -> Result<String, String> {
     }
 }
 
-/// Makes the data directory of a member that was never started.
+/// Restores a snapshot into the data directory of a member that was never started.
 pub(crate) fn restore(
     snapshot: &Path,
     member: &Member,
@@ -211,7 +211,7 @@ fn v2_comes_along_but_not_for_those_whom_its_users_keep_out() {
     }
 }
 
-/// An etcd in a member's place, on its data and its ports.
+/// An etcd process that uses a member's data directory and ports.
 pub(crate) struct Etcd(std::process::Child);
 
 impl Etcd {
@@ -250,7 +250,7 @@ impl Etcd {
 
 impl Drop for Etcd {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         let _gone = self.0.kill();
         let _gone = self.0.wait();
     }
@@ -298,7 +298,7 @@ fn data_goes_to_etcd_and_comes_back() {
         assert!(output.as_ref().is_ok_and(|it| it.status.success()), "{output:?}");
     };
     restore_for_etcd();
-    // What its tool has made still holds our v2 store.
+    // The directory that etcd's tool has restored still contains Quorra's v2 store.
     member.start();
     member.wait_until_healthy();
     assert_eq!(Api::V2.local_pairs(member, "v2/"), Api::V2.local_pairs(&first.members[0], "v2/"));

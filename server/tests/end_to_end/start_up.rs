@@ -1,4 +1,5 @@
-//! Starts that fail say why in one line; starts that succeed keep what they find; stops are clean.
+//! Startup and shutdown: a failed start gives its reason in one line, a successful one keeps existing data,
+//! and a stop is clean.
 
 use std::fs;
 use std::net::TcpListener;
@@ -67,7 +68,7 @@ fn flags_that_make_no_sense_stop_the_start_with_etcds_words() {
             1,
             "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url",
         ),
-        // GHSA-pm3m-32r3-7mfh: with this etcd compacted without end.
+        // GHSA-pm3m-32r3-7mfh: a negative retention made etcd compact in an endless loop.
         (&["--auto-compaction-retention=-1"], 1, "mode periodic takes a number of hours"),
         (&["leftover"], 1, "'leftover' is not a valid flag"),
     ];
@@ -240,7 +241,7 @@ fn a_config_file_with_a_mistake_stops_the_start_and_leaves_nothing() {
     }
 }
 
-/// CVE-2020-15113: etcd took a data directory that was there already without a look at its permissions.
+/// CVE-2020-15113: etcd did not check the permissions of an existing data directory.
 #[test]
 fn a_data_directory_that_is_open_to_others_is_warned_of_and_shows_them_nothing() {
     let mut cluster = Cluster::new("open-directory", 1);
@@ -261,7 +262,7 @@ fn a_data_directory_that_is_open_to_others_is_warned_of_and_shows_them_nothing()
     }
 }
 
-/// Regression test: such a copy must not bootstrap an empty cluster without authentication.
+/// Regression test: an incomplete copy must not bootstrap an empty cluster without authentication.
 #[test]
 fn an_incomplete_copy_of_a_restored_directory_does_not_start() {
     let mut cluster = Cluster::start("start-incomplete", 1);

@@ -23,7 +23,7 @@ fn call(member: &Member, flags: &str, path: &str, body: &str) {
     stream.read_to_end(&mut Vec::new()).expect("the member answers and closes");
 }
 
-/// Takes one batch, as a collector does.
+/// Receives one batch of spans, as a collector does.
 fn collect(listener: &TcpListener) -> Value {
     let (mut stream, _) = wait_for("a batch of spans", || listener.accept().ok());
     stream.set_read_timeout(Some(PATIENCE)).expect("the timeout is not zero");

@@ -98,7 +98,7 @@ fn who_logs_in_at_one_member_is_known_by_all_until_they_are_started_anew() {
     assert_eq!(put(&cluster.members[0], &ann, "YQ=="), 200);
 }
 
-/// One member with the users of [`set_up`], which logs all that it can.
+/// One member with the users of [`set_up`], at the most verbose log level.
 fn guarded(test: &str) -> Cluster {
     let mut cluster = Cluster::new(test, 1).with(&["--bcrypt-cost=4", "--log-level=debug"]);
     cluster.members[0].start();
@@ -125,7 +125,7 @@ fn the_right_to_one_key_opens_no_watch_of_all_that_follow() {
     }
 }
 
-/// CVE-2023-32082: etcd told the keys of a lease to users who may not read them.
+/// CVE-2023-32082: etcd returned a lease's keys to users who may not read them.
 #[test]
 fn a_lease_tells_its_keys_only_to_who_may_read_them_all() {
     let cluster = guarded("v3-auth-lease-keys");
@@ -140,7 +140,7 @@ fn a_lease_tells_its_keys_only_to_who_may_read_them_all() {
     }
 }
 
-/// CVE-2021-28235: an etcd that was being debugged showed the passwords of those who logged in.
+/// CVE-2021-28235: with debugging enabled, etcd exposed the passwords of users who logged in.
 #[test]
 fn debugging_shows_no_password_and_no_token() {
     let mut cluster = guarded("v3-auth-debugging");
@@ -158,7 +158,7 @@ fn debugging_shows_no_password_and_no_token() {
     }
 }
 
-/// GHSA-528j-9r78-wffx: etcd wrote passwords to its write-ahead log as they were typed.
+/// GHSA-528j-9r78-wffx: etcd wrote passwords to its WAL in plain text.
 #[test]
 fn no_password_reaches_the_write_ahead_log() {
     let mut cluster = guarded("v3-auth-on-disk");

@@ -9,7 +9,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The image is sparse: it takes what is written.
+/// The image is sparse, so only written blocks use disk space.
 const IMAGE_BYTES: u64 = 16 << 30;
 /// `EXT4_IOC_SHUTDOWN` with `EXT4_GOING_FLAGS_NOLOGFLUSH`. Rust has no `ioctl` without `unsafe`.
 const SHUT_DOWN: &str = "import fcntl, os, struct, sys
@@ -23,7 +23,8 @@ pub(crate) struct Volume {
 }
 
 impl Volume {
-    /// A new one in this directory, or what the machine lacks for it: root, a loop device, a tool.
+    /// Creates a volume in this directory. The error names what the machine lacks: root, a loop device or a
+    /// tool.
     pub(crate) fn new(directory: &Path) -> Result<Self, String> {
         let volume = Self { image: directory.join("image"), path: directory.join("volume") };
         let image = fs::create_dir(&volume.path).and_then(|()| File::create(&volume.image));
@@ -62,7 +63,7 @@ impl Volume {
 
 impl Drop for Volume {
     fn drop(&mut self) {
-        // It may never have been mounted.
+        // The image may never have been mounted.
         let _absent = run(Command::new("umount").arg("--lazy").arg(&self.path));
     }
 }

@@ -1,5 +1,5 @@
-//! Servers on sockets: each request has a connection of its own, read without blocking, so that
-//! any number of watches can wait beside each other on one thread.
+//! Sends the v2 corpus's requests to real servers. Each request has its own non-blocking connection, so that
+//! one thread can wait for any number of watches.
 
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};
@@ -17,7 +17,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// The interval at which the sockets are polled.
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// The server under test, and the one behind it.
+/// The server under test and, if it is a proxy, the member behind it.
 pub(crate) struct Wire {
     main: Url,
     direct: Url,
@@ -37,7 +37,7 @@ impl Wire {
         Self { main, direct, requests: BTreeMap::new(), asked: 0 }
     }
 
-    /// Reads what has come on all connections.
+    /// Reads the available bytes from all connections.
     fn look(&mut self) {
         self.requests.values_mut().for_each(Pending::look);
         std::thread::sleep(PAUSE);
@@ -121,7 +121,7 @@ impl Pending {
         Self { stream, connection, answer: Received::default() }
     }
 
-    /// Reads what has come.
+    /// Reads the available bytes.
     fn look(&mut self) {
         let mut buffer = [0; 16 << 10];
         while !self.answer.ended {

@@ -1,4 +1,4 @@
-//! A service that follows a script: each request that must come, and what it is answered.
+//! Tests against a mock discovery service, whose script lists each expected request and its response.
 
 use std::cell::RefCell;
 use std::io::{Read, Write};
@@ -62,8 +62,7 @@ fn read_request(stream: &mut TcpStream) -> String {
     }
 }
 
-/// What a member makes of a service that answers like this (not at all, if the answer is empty);
-/// the requests are checked.
+/// Runs discovery against this script, and checks the requests. An empty response in the script is not sent.
 fn joined(script: &[(&str, &str, String)]) -> Result<String, DiscoveryError> {
     let listener = TcpListener::bind("127.0.0.1:0").expect("loopback has free ports");
     let address = listener.local_addr().expect("a bound socket has an address");
@@ -82,7 +81,7 @@ fn joined(script: &[(&str, &str, String)]) -> Result<String, DiscoveryError> {
             let (mut stream, _) = listener.accept().expect("the client connects");
             assert_eq!(read_request(&mut stream), request);
             if answer == SILENCE {
-                // The client gives up: nothing more is asked here.
+                // The client times out, and closes this connection without another request.
                 assert_eq!(stream.read(&mut [0]).expect("the client closes"), 0);
                 continue;
             }

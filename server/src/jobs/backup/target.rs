@@ -294,7 +294,7 @@ mod tests {
     use super::*;
     use crate::jobs::backup::storage::Fill;
 
-    /// Its first listing fails in this way.
+    /// A backup target whose first listing fails with this error.
     struct FailsOnce(Cell<Option<ErrorKind>>);
 
     impl Storage for FailsOnce {

@@ -13,7 +13,7 @@ fn directory() -> PathBuf {
     std::env::temp_dir().join(format!("quorra-tokens-{}", std::process::id()))
 }
 
-/// Keys of each kind, made anew.
+/// Generates a key pair for `algorithm`, and returns the paths of the private and the public key.
 fn files(name: &str, algorithm: &'static rcgen::SignatureAlgorithm) -> (PathBuf, PathBuf) {
     let pair = rcgen::KeyPair::generate_for(algorithm).expect("a pair can be made");
     let directory = directory();
@@ -93,7 +93,8 @@ fn what_is_no_setting_is_told() {
     );
 }
 
-/// Tokens that somebody else had signed with the operator's key were refused for the form of their end.
+/// A JWT that another issuer has signed with the operator's key is valid even if `exp` is missing or
+/// fractional.
 #[test]
 fn what_others_sign_is_read_as_etcd_reads_it() {
     let (private, _) = files("foreign", &rcgen::PKCS_ECDSA_P256_SHA256);

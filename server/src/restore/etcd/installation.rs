@@ -111,7 +111,7 @@ mod tests {
     use super::*;
     use crate::util::scratch::Scratch;
 
-    /// The log said that etcd's files were not needed any more, and no start could read ours.
+    /// A takeover must not report that etcd's files are no longer needed if its own checkpoint is unreadable.
     #[test]
     fn a_state_that_does_not_read_back_is_noticed() {
         let scratch = Scratch::new("installation");

@@ -203,7 +203,8 @@ mod tests {
 
     use super::*;
 
-    /// One damaged byte cost all that v2 had said behind it, and the start said nothing of it.
+    /// Only a truncated or torn write may end the WAL. If corruption did too, one damaged byte would silently
+    /// drop all later v2 writes.
     #[test]
     fn only_what_was_never_written_ends_a_log() {
         let (mut content, mut file) = (vec![15 << 3 | 2], Vec::new());
@@ -220,8 +221,8 @@ mod tests {
         assert!(refused.starts_with("a record whose checksum does not match"), "{refused}");
     }
 
-    /// CVE-2020-15106 and CVE-2020-15112: etcd allocated what a frame said it needed, and took an
-    /// entry's index for a place in a list.
+    /// CVE-2020-15106 and CVE-2020-15112: etcd allocated whatever length a frame claimed, and used an entry's
+    /// index as an unchecked slice index.
     #[test]
     fn forged_lengths_and_indices_cost_no_memory() {
         for frame in [(1 << 56) - 1, u64::MAX] {

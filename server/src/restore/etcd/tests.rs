@@ -152,7 +152,7 @@ impl Directory {
         name
     }
 
-    /// The same, with its record in the WAL.
+    /// Like `snap_file`, but also records the snapshot in the WAL.
     fn snapshot(&mut self, store: &Value) -> String {
         self.record(5, &message(&[(1, self.last_index), (2, 2)], &[]));
         self.commit();

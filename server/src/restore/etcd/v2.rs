@@ -214,8 +214,8 @@ mod tests {
         Message::read(text.into()).expect("it is a message")
     }
 
-    /// Whoever had switched v2's users on, and started etcd once more before its data was taken over, had
-    /// them off: etcd asks for its switch anew, which is refused, and stands in its log all the same.
+    /// After a restart, etcd tries to create its v2 auth flag as `false` again. The request fails but stays
+    /// in the WAL, so it must fail in the replay too, or a takeover would disable v2 authentication.
     #[test]
     fn what_etcd_refused_is_refused_again() {
         let (mut store, mut documents) = (Store::new(), Documents::new());

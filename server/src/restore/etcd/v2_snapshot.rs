@@ -185,7 +185,8 @@ fn instant(text: &str) -> Result<WallTime, String> {
 mod tests {
     use super::*;
 
-    /// Locks of an etcd east of Greenwich lived for hours too long; west of it, a start ended there.
+    /// etcd stores expiration times with its local UTC offset. Both positive and negative offsets must be
+    /// applied.
     #[test]
     fn times_are_local() {
         let utc = instant("2026-01-01T01:00:00.5Z").expect("it is a time");

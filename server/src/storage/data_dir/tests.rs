@@ -16,7 +16,7 @@ use super::*;
 use crate::util::scratch::Scratch;
 
 thread_local! {
-    /// How many more directory syncs succeed before the process is taken to have died.
+    /// The number of directory syncs that still succeed before the simulated crash.
     static SYNCS_LEFT: Cell<usize> = const { Cell::new(usize::MAX) };
 }
 
@@ -109,7 +109,7 @@ fn every_start_has_a_number_of_its_own() {
     for (milliseconds, expected) in [(0, 1), (1, 2), (500, 500), (500, 501), (-1, 502)] {
         assert_eq!(count(milliseconds), Incarnation(expected));
     }
-    // No member could start on a full disk any more, and so nobody could delete anything there.
+    // A member must start on a full disk, or no client could delete data to free space.
     let temporary = scratch.0.join("member/incarnation.tmp");
     std::os::unix::fs::symlink("/dev/full", &temporary).expect("nothing is there");
     assert_eq!([count(-1), count(1_500)], [Incarnation(503), Incarnation(1_500)]);
@@ -141,7 +141,7 @@ fn a_start_removes_the_files_that_were_being_deleted() {
     }
 }
 
-/// What a process on another host of a network volume holds: the file's lock, but not the directory's.
+/// Locks the file but not the directory, which is how a process on another host of a network volume appears.
 fn lock_as_other_host(directory: &Path) -> Option<fs::File> {
     fs::create_dir_all(directory).expect("it can be made");
     let file = fs::File::create(directory.join(lock::LOCK_FILE)).expect("it can be written");

@@ -315,7 +315,7 @@ mod tests {
         }
     }
 
-    /// Recovery takes a segment that is shorter than its prepared length for truncated.
+    /// Recovery treats a segment that is shorter than its preallocated length as truncated.
     #[test]
     fn allocated_space_counts_in_the_length_and_reads_as_zeros() {
         let scratch = Scratch::new("lane-allocate");
@@ -336,7 +336,7 @@ mod tests {
         assert_eq!(std::fs::read(paths.of(file)).ok(), Some(expected));
     }
 
-    /// A follower synced each 128 KiB of a snapshot: 6 MB/s where a sync takes 20 ms.
+    /// With one 20 ms fsync for each 128 KiB, a follower would receive a snapshot at only 6 MB/s.
     #[test]
     fn writes_that_wait_for_one_file_share_a_sync() {
         let (one, other) = (File::Checkpoint(7), File::Checkpoint(8));
@@ -357,8 +357,8 @@ mod tests {
         assert_eq!(Vec::from_iter(groups), [&[0][..], &[1, 2, 3], &[4], &[5, 6], &[7], &[8]]);
     }
 
-    /// A checkpoint's chunks were queued behind its creation, which met a full disk: they must not
-    /// look like a broken disk, which would end the member.
+    /// If creating a checkpoint fails on a full disk, its queued chunks must report a full disk too. Another
+    /// error would look like a broken disk, and make the member exit.
     #[test]
     fn what_was_queued_for_a_file_that_could_not_be_created_meets_a_full_disk_too() {
         let scratch = Scratch::new("lane-wanting");

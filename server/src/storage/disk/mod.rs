@@ -276,7 +276,7 @@ mod tests {
         Disk::start(&scratch.0, Syncing::Always, || ()).expect("it starts")
     }
 
-    /// Waits, with a bound, until `count` completions are there.
+    /// Waits for `count` completions, with a timeout.
     fn completions(disk: &Disk, count: usize) -> Vec<Completion> {
         let end = Instant::now() + Duration::from_secs(20);
         let mut come = Vec::from_iter(disk.completions());

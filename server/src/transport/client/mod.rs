@@ -320,7 +320,7 @@ mod tests {
 
     use super::*;
 
-    /// What the client makes of an answer that a server sends before it closes.
+    /// The client's result when the server sends `sent` and closes the connection.
     fn answer_to(sent: &'static str) -> Result<HttpResponse, ClientError> {
         let listener = TcpListener::bind("127.0.0.1:0").expect("loopback has free ports");
         let address = listener.local_addr().expect("a bound socket has an address");
@@ -356,7 +356,8 @@ mod tests {
         }
     }
 
-    /// Answers that many requests a connection, `answers` altogether; counts the connections.
+    /// Serves `answers` requests, at most `per_connection` on each connection. Returns the number of
+    /// connections.
     fn serve(listener: &TcpListener, answers: usize, per_connection: usize) -> usize {
         let mut connections = 0;
         let mut left = answers;

@@ -1,4 +1,4 @@
-//! A name server on loopback that answers what it is told to, by UDP and by TCP.
+//! Tests against a scripted name server on loopback, over UDP and TCP.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, UdpSocket};
@@ -15,11 +15,11 @@ use crate::transport::urls::{self, Url};
 
 const NAME: &str = "_etcd-server._tcp.example.org";
 
-/// What the server says to one question; none is silence.
+/// Produces the server's responses to one query. With an empty list, the server does not respond.
 type Say = fn(&Message<Vec<u8>>) -> Vec<Vec<u8>>;
 
-/// A server that answers each of these questions in turn and then ends. A question over TCP is
-/// answered with the first message alone.
+/// A server that handles the scripted queries in order and then stops. Over TCP, it sends only the first
+/// response.
 struct Server {
     address: SocketAddr,
     thread: JoinHandle<()>,
@@ -76,7 +76,7 @@ fn resolver(servers: &[&Server]) -> Resolver {
     Resolver::new(Settings { servers, timeout: Duration::from_secs(3), attempts: 1 })
 }
 
-/// What is found of a service whose server says this.
+/// The result of an SRV lookup against a server with this script.
 fn found(script: Vec<By>) -> Result<Vec<String>, Reason> {
     let server = serve(script);
     let services = resolver(&[&server]).services(NAME);
@@ -253,7 +253,7 @@ fn records(name: &str) -> ServiceRecords {
     ServiceRecords { domain: "example.org".into(), name: name.into() }
 }
 
-/// Answers with one service for each of these ports of this machine.
+/// Responds with one SRV record for each of these local ports.
 fn ports(asked: &Message<Vec<u8>>, ports: &[u16]) -> Vec<Vec<u8>> {
     let owner = asked.first_question().expect("a question").qname().to_string();
     with(asked, |answer| {

@@ -1,4 +1,4 @@
-//! Handshakes in memory: who takes whose certificate.
+//! In-memory TLS handshakes that test which certificates each side accepts.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ mod verification;
 use super::*;
 use crate::util::scratch::Scratch;
 
-/// A certificate of this name for `localhost`, with half a century to live.
+/// A certificate with this name for `localhost`, valid for 50 years.
 fn certificate(name: &str, from_year: i32) -> CertificateParams {
     let mut made = CertificateParams::new(["localhost".to_string()]).expect("a name");
     made.distinguished_name.push(DnType::CommonName, name);
@@ -24,8 +24,8 @@ fn certificate(name: &str, from_year: i32) -> CertificateParams {
     made
 }
 
-/// Certificates in a directory of their own. `own` is signed by the authority `ca`; `lone` is its
-/// own authority, which is what `openssl req -x509` makes, and `past` is one whose time is over.
+/// A directory of test certificates. `own` is signed by the CA `ca`, `lone` is a self-signed CA as from
+/// `openssl req -x509`, and `past` has expired.
 struct Wardrobe(Scratch);
 
 impl Wardrobe {
@@ -43,7 +43,7 @@ impl Wardrobe {
         wardrobe
     }
 
-    /// Adds a certificate that has signed itself, and may perhaps sign others.
+    /// Adds a self-signed certificate, which may be a CA.
     fn issue(&self, name: &str, is_ca: IsCa, from_year: i32) -> Issuer<'static, KeyPair> {
         let mut made = certificate(name, from_year);
         made.is_ca = is_ca;
@@ -52,7 +52,7 @@ impl Wardrobe {
         Issuer::new(made, key)
     }
 
-    /// Adds a certificate that another one has signed.
+    /// Adds a certificate that is signed by `by`.
     fn sign(&self, name: &str, made: &CertificateParams, by: &Issuer<'_, KeyPair>) {
         let key = KeyPair::generate().expect("the system has randomness");
         self.put(name, &made.signed_by(&key, by).expect("good parameters").pem(), &key);
@@ -75,7 +75,7 @@ impl Wardrobe {
         self.path().join(format!("{name}.key"))
     }
 
-    /// A side that shows one certificate and trusts another.
+    /// TLS settings that present the certificate `shows` and trust `trusts`.
     fn settings(&self, shows: &str, trusts: &str) -> Settings {
         Settings {
             cert_file: Some(self.certificate(shows)),
@@ -87,7 +87,7 @@ impl Wardrobe {
     }
 }
 
-/// All that one filter has to say to the other.
+/// Transfers all pending output of `from` to `to`.
 fn carry(from: &mut Filter, to: &mut Filter) -> Result<(), String> {
     let mut wire = Vec::new();
     while from.has_output() {
@@ -96,7 +96,7 @@ fn carry(from: &mut Filter, to: &mut Filter) -> Result<(), String> {
     to.receive(&wire, &mut Vec::new()).map_err(|error| reason(&error))
 }
 
-/// What the two sides make of each other: what the host would be told, or who said no, and why.
+/// Runs a handshake. Returns what the server would report to its host, or the side that rejected it and why.
 fn meet(server: &Settings, client: &Settings) -> Result<Security, (&'static str, String)> {
     let server = ServerTls::new(Listener::Peer, server).expect("good files");
     let client = ClientTls::of_peers(client).expect("good files");
@@ -232,8 +232,8 @@ fn a_certificate_of_ones_own_is_made_once_and_only_for_its_owner() {
     assert!(self_signed(&directory, &hosts, 0).is_err());
 }
 
-/// What `openssl x509 -req` makes without further ado was refused, and so was whoever may sign others as
-/// well. Both were made for a hundred years, from 2026 on.
+/// Go accepts X.509 version 1 certificates, as from a plain `openssl x509 -req`, and leaf certificates that
+/// are also CAs. Both fixtures are valid for 100 years from 2026.
 #[test]
 fn forms_that_go_accepts_are_accepted() {
     let wardrobe = Wardrobe::new("tls-forms");
@@ -260,8 +260,8 @@ fn forms_that_go_accepts_are_accepted() {
     }
 }
 
-/// Whoever had his own certificate listed as trusted could sign one for anybody; and what an authority had
-/// signed was believed after its time as long as another one was in force.
+/// A trusted certificate that is not a CA must not be able to sign others. An expired CA must not be trusted,
+/// even if another CA in the same file is valid.
 #[test]
 fn only_authorities_sign_others_and_only_in_their_time() {
     let wardrobe = Wardrobe::new("tls-pinned");

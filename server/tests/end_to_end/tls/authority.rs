@@ -16,7 +16,7 @@ pub(crate) struct Authority {
     pem: String,
 }
 
-/// The files of a certificate.
+/// The paths of a certificate and its key.
 #[derive(Clone, Debug)]
 pub(crate) struct Pair {
     pub(crate) certificate: PathBuf,
@@ -24,7 +24,7 @@ pub(crate) struct Pair {
 }
 
 impl Pair {
-    /// The paths below a directory, whether there are files or not.
+    /// The paths for `name` in `directory`. The files need not exist.
     pub(crate) fn at(directory: &Path, name: &str) -> Self {
         Self {
             certificate: directory.join(format!("{name}.pem")),
@@ -32,7 +32,7 @@ impl Pair {
         }
     }
 
-    /// Flags that name them, with `prefix` before the names.
+    /// The flags that name both files. Each flag's name starts with `prefix`.
     pub(crate) fn flags(&self, prefix: &str) -> Vec<String> {
         vec![
             format!("--{prefix}cert-file={}", self.certificate.display()),
@@ -70,7 +70,7 @@ impl Authority {
         Self { issuer: Issuer::new(made, key), pem }
     }
 
-    /// Its own certificate.
+    /// The CA's certificate in PEM.
     pub(crate) fn pem(&self) -> &str {
         &self.pem
     }
@@ -92,7 +92,7 @@ impl Authority {
         replace(&pair.certificate, &certificate.pem());
     }
 
-    /// A list of revoked certificates.
+    /// A CRL that revokes these serial numbers.
     pub(crate) fn revoke(&self, serials: &[u64]) -> String {
         let revoked = serials.iter().map(|serial| RevokedCertParams {
             serial_number: SerialNumber::from(*serial),

@@ -15,7 +15,7 @@ use quorra::transport::urls::{Scheme, Url};
 use crate::cluster::{Cluster, Member, REQUEST_TIMEOUT, wait_for};
 use authority::{Authority, LOCAL, Pair, Subject, client, replace};
 
-/// Three members that demand certificates of everybody, and one client that has one.
+/// Three members that require certificates from peers and clients, and a client that has one.
 pub(crate) struct Fortress {
     pub(crate) cluster: Cluster,
     pub(crate) directory: PathBuf,
@@ -26,7 +26,7 @@ pub(crate) struct Fortress {
     pub(crate) tls: ClientTls,
 }
 
-/// The serial number that the fortress's authority has revoked.
+/// The serial number that the test CA has revoked.
 const REVOKED: u64 = 13;
 
 impl Fortress {
@@ -60,7 +60,7 @@ impl Fortress {
     }
 }
 
-/// The flags of one side.
+/// The TLS flags for the client port if `prefix` is empty, and otherwise for the peer port.
 pub(crate) fn flags(prefix: &str, pair: &Pair, ca: &Path, revoked: &Path) -> Vec<String> {
     let mut flags = pair.flags(prefix);
     let list = if prefix.is_empty() { "client-crl-file" } else { "peer-crl-file" };
@@ -153,7 +153,7 @@ fn plain_text_and_tls_tcp_and_unix_sockets_are_served_side_by_side() {
             let answer = get(&fortress.tls, url, "/health").expect("an answer");
             assert_eq!(answer.text(), "{\"health\":\"true\"}", "{url}");
         }
-        // What is left of the sockets does not keep the next start from listening there.
+        // Leftover socket files must not keep the next start from listening on them.
         member.kill();
     }
 }

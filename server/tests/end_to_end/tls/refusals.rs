@@ -45,7 +45,8 @@ fn clients_and_peers_without_a_good_certificate_get_nothing() {
     }
 }
 
-/// GHSA-3wh4-j44w-pg92: with gRPC and HTTP apart, one of etcd's listeners took revoked certificates.
+/// GHSA-3wh4-j44w-pg92: with separate gRPC and HTTP listeners, etcd accepted revoked certificates on one of
+/// them.
 #[test]
 fn what_is_revoked_is_refused_by_the_listeners_of_grpc_and_of_http() {
     let mut fortress = Fortress::new("tls-apart");

@@ -1,4 +1,4 @@
-//! A thousand clients that all come at once.
+//! A thousand TLS clients that connect at once.
 
 use std::io::{ErrorKind, Read};
 use std::net::TcpStream;
@@ -15,7 +15,7 @@ const CLIENTS: usize = 1_000;
 /// How many times each client connects.
 const ROUNDS: usize = 3;
 const THREADS: usize = 8;
-/// A quarter of the election timeout: what heartbeats must not come near.
+/// The limit on a ping's latency: a quarter of the election timeout.
 const PING_MAX: Duration = Duration::from_millis(250);
 
 /// More than the limit on concurrent TLS handshakes.
@@ -76,7 +76,8 @@ fn reconnect(tls: &ClientTls, url: &Url, shaken: &AtomicUsize) {
     }
 }
 
-/// How long each ping of the members took while the storm lasted; there is one for every heartbeat.
+/// The sorted latencies of `/version` requests to the members while the clients reconnect. They stand in for
+/// the delay of heartbeats.
 fn pings(fortress: &Fortress, shaken: &AtomicUsize) -> Vec<Duration> {
     let mut client = Client::new(REQUEST_TIMEOUT);
     client.secure(fortress.tls.clone());

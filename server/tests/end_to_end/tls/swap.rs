@@ -79,7 +79,7 @@ fn certificates_and_authorities_are_swapped_under_load_with_no_failed_request() 
     let old = client(&fortress.ca, Some(&keep(&fortress, "client")));
     let successor = Authority::new("successor");
 
-    // Both are trusted, then everybody gets a new certificate, then only the successor is trusted.
+    // Trust both CAs, then reissue every certificate, then trust only the new CA.
     replace(&fortress.ca, &format!("{}{}", fortress.authority.pem(), successor.pem()));
     load.go_on();
     for member in &fortress.cluster.members {
@@ -99,7 +99,7 @@ fn certificates_and_authorities_are_swapped_under_load_with_no_failed_request() 
     load.go_on();
     assert_eq!(load.end(), Vec::<String>::new(), "no request has failed");
 
-    // Members find each other by their new certificates.
+    // A restart forces the peers to reconnect with their new certificates.
     let member = &mut fortress.cluster.members[0];
     member.kill();
     member.start();

@@ -1,4 +1,4 @@
-//! The clients that people have: curl, which asks for HTTP/2 when there is TLS, and etcdctl.
+//! TLS with common clients: curl, which negotiates HTTP/2 over TLS, and etcdctl.
 
 use std::fs;
 use std::process::{Child, Command, Output, Stdio};
@@ -6,7 +6,7 @@ use std::process::{Child, Command, Output, Stdio};
 use super::*;
 use crate::binaries;
 
-/// A tool with the fortress's certificates, by the names that it has for them.
+/// A tool, and the flags that pass it the test cluster's certificates.
 struct Tool<'a> {
     name: &'a str,
     flags: [&'static str; 3],
@@ -33,7 +33,7 @@ impl<'a> Tool<'a> {
         command
     }
 
-    /// What it prints; a failure shows both of its streams.
+    /// Runs the tool, and returns its output. A failure shows both stdout and stderr.
     fn run(&self, arguments: &[&str]) -> String {
         let output: Output = self.command(arguments).output().expect("it was found before");
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
@@ -48,7 +48,7 @@ struct Running(Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         let _gone = self.0.kill();
         let _gone = self.0.wait();
     }
@@ -157,7 +157,7 @@ fn a_certificate_tells_who_has_changed_a_key() {
     assert!(history.contains("client"), "{history}");
 }
 
-/// Lets etcdctl, or what takes its flags, use a cluster that asks for certificates.
+/// Runs etcdctl, or a tool with the same flags, against a cluster that requires client certificates.
 fn works_over_both_apis(name: &str, fortress: &Fortress) {
     let v2 = Tool { name, flags: ["--ca-file", "--cert-file", "--key-file"], fortress };
     let v3 = Tool { flags: ["--cacert", "--cert", "--key"], ..v2 };

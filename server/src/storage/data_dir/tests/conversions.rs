@@ -46,7 +46,7 @@ fn holds(directory: &Path, names: &[&str]) -> bool {
     names.iter().all(|name| fs::read_to_string(directory.join(name)).is_ok_and(|it| it == *name))
 }
 
-/// What a start does with the files, with a fixed checkpoint in place of etcd's data.
+/// Converts the directory as a start does, with a fixed checkpoint in place of etcd's data.
 fn convert(root: &Path, wal_dir: Option<&Path>) -> Result<DataDir, DataDirError> {
     let mut directory = DataDir::lock(root, wal_dir)?;
     let target = directory.target().clone();

@@ -4,7 +4,7 @@ use super::*;
 
 const FILES: [File; 4] = [File::Segment(1), File::Segment(2), File::Checkpoint(9), File::Mark];
 
-/// Does what recovery asks for, from what a start finds.
+/// Performs the repair that recovery would request for the files in the directory.
 fn repair(directory: &DataDir) -> Result<(), DataDirError> {
     let exists = |file: &File| directory.paths().of(*file).exists();
     let begin = [DiskOp::Create(File::Repair), DiskOp::Publish(File::Repair)];
@@ -31,7 +31,7 @@ fn no_crash_and_no_later_repair_loses_or_mixes_states() {
     for syncs in 0.. {
         let scratch = Scratch::new("set-aside");
         let directory = DataDir::open(&scratch.0).expect("it is free");
-        // As version 0.2.0 leaves them.
+        // Create the files as version 0.2.0 leaves them.
         fill(&directory, "damaged", "a");
         fill(&directory, "", "b");
         SYNCS_LEFT.set(syncs);
