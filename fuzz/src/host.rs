@@ -1,4 +1,4 @@
-//! A whole member: the bytes of one connection, to its client listener and to its peer listener.
+//! Fuzzes a whole member with the bytes of one connection, on its client listener and on its peer listener.
 
 use quorra_net::host::{ConnectionId, Listener};
 
@@ -48,7 +48,7 @@ fn without_numbers(answers: &[u8]) -> Vec<u8> {
     text
 }
 
-/// Both APIs still answer.
+/// Asserts that both APIs still respond.
 fn check_service(member: &mut Member) {
     member.open(LATER, Listener::Client);
     let put = b"PUT /v2/keys/later HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\n\r\n";

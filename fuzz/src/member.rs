@@ -72,7 +72,7 @@ impl Member {
         }
     }
 
-    /// The other side will send no more.
+    /// Half-closes a connection from the remote side.
     pub(crate) fn half_close(&mut self, connection: ConnectionId) {
         if !self.closed.contains_key(&connection) {
             self.host.input(self.now, Input::HalfClosed(connection));
@@ -93,7 +93,7 @@ impl Member {
         self.written.remove(&connection).unwrap_or_default()
     }
 
-    /// Lets time pass until something is due.
+    /// Advances the time to the host's next deadline.
     pub(crate) fn wait(&mut self) {
         let due = self.host.deadline().max(self.now.monotonic + Duration::from_nanos(1));
         let passed = due.0 - self.now.monotonic.0;
@@ -165,7 +165,7 @@ impl Member {
         recovered.check();
     }
 
-    /// The state's hash, if nothing is under way.
+    /// The applied index and the state's hash, unless work on the state is in progress.
     pub(crate) fn state_hash(&self) -> Option<(Index, u64)> {
         self.host.replica().state_hash()
     }

@@ -16,7 +16,7 @@ use crate::pieces;
 const ME: MemberId = MemberId(1);
 const OTHER: MemberId = MemberId(2);
 const NOW: Instant = Instant(1 << 40);
-/// Accepted by the listener.
+/// The inbound connection.
 const ACCEPTED: ConnectionId = ConnectionId(2);
 
 /// Runs the input as it is, and again with corrected checksums.

@@ -42,7 +42,7 @@ struct World {
     disk: Disk,
     /// Disk operations that are not durable yet.
     queue: VecDeque<(Lane, Ticket, Vec<DiskOp>)>,
-    /// Whether the disk answers at once.
+    /// Whether disk operations complete at once.
     prompt: bool,
     stopped: Option<StopReason>,
     hashes: BTreeMap<Index, u64>,
@@ -91,7 +91,7 @@ impl World {
                 self.step(Input::Connected { peer, acknowledged });
             }
         }
-        // Several things may happen in one turn.
+        // Several events may share one event-loop iteration.
         if what & 0x80 == 0 {
             self.settle();
         }

@@ -15,7 +15,7 @@ fn no_input_breaks_a_rule() {
     });
 }
 
-/// `QUORRA_MUTATIONS` asks for a longer run.
+/// Set `QUORRA_MUTATIONS` for a longer run.
 #[test]
 fn no_input_of_the_driver_breaks_a_rule() {
     let mutations =

@@ -86,7 +86,7 @@ fn text(text: &'static str) -> Bytes {
     Bytes::from_static(text.as_bytes())
 }
 
-/// One of each kind, and for the stores a few that build upon each other.
+/// One command of each kind, and for the stores a few that depend on each other.
 fn bodies() -> BTreeMap<&'static str, Body> {
     let delete =
         v3::DeleteRange { interval: v3::Interval::Between(text("a"), text("c")), previous: true };
@@ -212,7 +212,7 @@ fn checkpoint(commands: usize, cluster: ClusterId) -> Vec<u8> {
     iter::from_fn(|| writer.next_chunk(&mut state)).flatten().collect()
 }
 
-/// Logs of one segment and of two; the space behind the last record is left out.
+/// WALs of one and of two segments, without the unused space after the last record.
 fn logs() -> BTreeMap<&'static str, Vec<u8>> {
     let batch = |from: u64, to: u64, term, payload| LogBatch {
         hard_state: Some(HardState { term: Term(term), vote: Some(MemberId(1)) }),
@@ -349,7 +349,7 @@ fn membership() -> Membership {
     membership
 }
 
-/// What happens to a replica: see `quorra_fuzz::replica`.
+/// Event sequences for the target `quorra_fuzz::replica`.
 fn scripts() -> BTreeMap<&'static str, Vec<Bytes>> {
     let later = || Bytes::from_static(&[0, 255]);
     let slow_disk = || Bytes::from_static(&[4, 1]);
