@@ -20,7 +20,7 @@ struct Counts {
     messages: u32,
     /// Writes to the sockets of peers and clients.
     sends: u32,
-    /// Of the event loop.
+    /// Wake-ups of the event loop.
     wake_ups: u32,
     /// Batches for either disk lane.
     disk_writes: u32,

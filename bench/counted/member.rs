@@ -1,4 +1,4 @@
-//! A single member whose disk and sockets take everything at once.
+//! A single member whose disk and socket I/O completes at once.
 
 #[path = "../../net/src/host/tests/setup.rs"]
 mod setup;

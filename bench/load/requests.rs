@@ -26,7 +26,7 @@ use crate::watchers::{Watchers, Watching};
 /// A prime. Steps of this length visit all keys in a scattered order.
 const STRIDE: usize = 2_654_435_761;
 const KEYS_PER_FILL: usize = 100;
-/// Of Kubernetes' requests, one in so many is a list, a write with a lease, and a stale update.
+/// In the Kubernetes load, the number of requests per list, per write with a lease, and per stale update.
 const LIST_EVERY: usize = 5_000;
 const LEASED_EVERY: usize = 10;
 const STALE_EVERY: usize = 20;
@@ -265,7 +265,7 @@ impl Run {
         }
         let number = request * STRIDE % self.load.keys;
         let lease = if request.is_multiple_of(LEASED_EVERY) { self.lease.load(Relaxed) } else { 0 };
-        // As from an API server whose cache is behind.
+        // A stale update imitates an API server whose cache lags.
         let is_stale = request % STALE_EVERY == 2;
         let revision = self.revisions[number].load(Relaxed) - i64::from(is_stale);
         let put = PutRequest { lease, ..self.put(number) };

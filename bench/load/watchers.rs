@@ -27,12 +27,12 @@ pub(crate) struct Watchers {
 pub(crate) struct Watching(Receiver<usize>);
 
 impl Watchers {
-    /// How many of them watch a key.
+    /// The number of watchers that watch the key `number`.
     pub(crate) fn of_key(self, number: usize, keys: usize) -> usize {
         self.all_keys + self.one_key / keys + usize::from(number < self.one_key % keys)
     }
 
-    /// Returns when the servers have confirmed all of them.
+    /// Creates the watchers, and returns when the servers have confirmed all of them.
     pub(crate) async fn create(
         self,
         connections: &[Connection],
