@@ -10,7 +10,7 @@ mod data;
 
 use std::time::Duration;
 
-use data::{Data, Deletion, write_and_compact};
+use data::{Data, Deletion, compact};
 use quorra::system::memory::Memory;
 use quorra_core::time::Instant;
 use tikv_jemallocator::Jemalloc;
@@ -31,7 +31,7 @@ fn resident_memory_follows_the_live_data() {
         let mut state = data.fill();
         let full = resident_bytes() - empty;
         data.delete(&mut state);
-        write_and_compact(&mut state);
+        compact(&mut state);
         let left = || resident_bytes().saturating_sub(empty);
         let is_freed = (0..600).any(|_| {
             std::thread::sleep(Duration::from_millis(100));

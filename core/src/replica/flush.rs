@@ -54,6 +54,7 @@ impl Replica {
         self.deliver_watches(effects);
         let (now, applied) = (self.now.monotonic, self.machine.applied());
         self.machine.state_mut().v3_mut().revoke_pins(now);
+        self.machine.state_mut().v3_mut().clear_read_cache();
         self.storage.advance(now, &self.raft, applied, self.machine.state_mut(), effects);
         if let Some(index) = self.storage.overruled() {
             self.stop(StopReason::Overruled(index), effects);

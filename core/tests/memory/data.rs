@@ -39,14 +39,6 @@ pub(crate) fn compact(state: &mut State) {
     apply(state, Body::V3(Write::Compact { revision: state.revision(), physical: false }));
 }
 
-/// A compaction at a later revision frees the tombstones too.
-pub(crate) fn write_and_compact(state: &mut State) {
-    let put =
-        Put { key: "later".into(), value: Some(Bytes::new()), lease: Some(None), previous: false };
-    apply(state, Body::V3(Write::Put(put)));
-    compact(state);
-}
-
 impl Data {
     /// The keys, which are not sorted, and whether each is to be deleted.
     fn names(self) -> impl Iterator<Item = (Bytes, bool)> {

@@ -4,11 +4,12 @@
 mod data;
 
 use bytes::Bytes;
-use data::{Data, Deletion, compact, write_and_compact};
+use data::{Data, Deletion, compact};
 use quorra_core::limits::SLICE_KEYS;
 use quorra_core::raft::Position;
 use quorra_core::store::State;
 use quorra_core::store::checkpoint::{Loader, Verifier};
+use quorra_core::store::v3::{Filter, Interval};
 
 /// What does not grow with the data: the buffers of a slice, and v2's event history.
 const FIXED_BYTES: i64 = 512 << 10;
@@ -89,11 +90,45 @@ fn a_cleanup_stays_within_its_reserve_and_frees_what_was_deleted() {
             let used = counted.now + state.cleanup_bytes().cast_signed();
             assert!(used < admitted / 100 * 95, "{data:?}: {used} of {admitted}");
 
-            counted.run(|| write_and_compact(&mut state));
-            assert!(counted.now <= sizing_rule(data, keys / 10) + fixed, "{data:?}: {counted:?}");
+            // A watch that starts at the compacted revision still needs the deleted keys.
+            let deleted_keys = i64::from(keys) * (key_bytes + 8) as i64;
+            assert!(
+                counted.now <= sizing_rule(data, keys / 10) + deleted_keys + fixed,
+                "{data:?}: {counted:?}"
+            );
             state.check();
         }
     }
+}
+
+#[test]
+fn compacted_deletions_stay_small_after_a_watch_and_during_a_restart() {
+    let data = Data { keys: 100_000, key_bytes: 14, value_bytes: 0, deletion: Deletion::Prefix };
+    let mut counted = Counted::default();
+    let mut state = counted.run(|| data.fill());
+    let full = counted.now;
+    counted.run(|| {
+        data.delete(&mut state);
+        compact(&mut state);
+    });
+    let compacted = counted.now;
+    assert!(compacted < full / 3, "{compacted} of {full}");
+
+    counted.run(|| {
+        let all = Interval::From("/".into());
+        assert_eq!(state.v3().changes(&all, state.revision(), 0).count(), 90_000);
+        let kept = state.v3().keep_revision(state.revision());
+        assert_eq!(kept.changes(&all, Filter::default(), 0).count(), 90_000);
+        state.v3_mut().clear_read_cache();
+    });
+    assert_eq!(counted.now, compacted);
+
+    counted.peak = 0;
+    counted.checkpoint_and_restart(&mut state);
+    assert!(
+        counted.peak <= compacted + state.cleanup_bytes().cast_signed() + FIXED_BYTES,
+        "{counted:?}"
+    );
 }
 
 #[test]

@@ -9,6 +9,8 @@ use crate::codec::{DecodeError, Reader};
 /// Parses a revision key into the main revision, the sub-revision, and whether it marks a tombstone.
 pub(super) fn read_revision(key: &[u8]) -> Result<(i64, i64, bool), &'static str> {
     const SHAPE: &str = "a malformed revision";
+    /// No transaction has so many. A checkpoint reserves higher sub-revisions for packed keys.
+    const CHANGES_MAX: i64 = 1 << 30;
     let (main, rest) = key.split_first_chunk().ok_or(SHAPE)?;
     let rest = rest.strip_prefix(b"_").ok_or(SHAPE)?;
     let (sub, mark) = rest.split_first_chunk().ok_or(SHAPE)?;
@@ -18,7 +20,11 @@ pub(super) fn read_revision(key: &[u8]) -> Result<(i64, i64, bool), &'static str
         _ => return Err(SHAPE),
     };
     let (main, sub) = (i64::from_be_bytes(*main), i64::from_be_bytes(*sub));
-    if main < 0 || sub < 0 { Err(SHAPE) } else { Ok((main, sub, is_tombstone)) }
+    if main < 0 || !(0..CHANGES_MAX).contains(&sub) {
+        Err(SHAPE)
+    } else {
+        Ok((main, sub, is_tombstone))
+    }
 }
 
 /// The varint and length-delimited fields of a protobuf message in etcd's files. A missing field reads as

@@ -216,7 +216,7 @@ impl Store {
     fn adopt_removal(&mut self, deletions: &[Pair]) -> Result<(), &'static str> {
         let records: Option<Vec<_>> = deletions.iter().map(|pair| self.live(&pair.key)).collect();
         let records = records.ok_or("a key is deleted that does not exist")?;
-        let removed = Removed { ended: Blocks::default(), authorship: self.content.authorship };
+        let removed = Removed { authorship: self.content.authorship, ..Removed::default() };
         let place = self.push(deletions[0].mod_revision, Slot::Removal(Box::new(removed)));
         let mut ended = Blocks::default();
         for record in records {

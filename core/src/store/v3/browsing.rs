@@ -5,11 +5,13 @@
 //! budget of keys to visit, and returns the position from which to continue.
 
 use alloc::vec::Vec;
+use core::iter::successors;
 
 use bytes::Bytes;
 use memchr::memmem::Finder;
 
 use super::changes::Reached;
+use super::content::Content;
 use super::history::Slot;
 use super::{Authorship, Change, Error, Interval, Record, Revision, Store, evaluation};
 use crate::time::WallTime;
@@ -164,12 +166,16 @@ impl Store {
     #[must_use]
     pub fn past(&self, key: &[u8], before: i64, limit: usize) -> (Vec<Version>, bool) {
         let mut found = Vec::new();
-        let Some(versions) = self.content.index.versions(key) else { return (found, false) };
-        let mut next = match before {
-            0 => Some(versions.newest()),
-            before => versions.newest_at(Revision::end_of(before - 1)),
-        };
-        while let Some(place) = next {
+        let Content { index, history, compaction, .. } = &self.content;
+        let last = Revision::end_of(if before == 0 { history.revision() } else { before - 1 });
+        let versions = index.versions(key);
+        let indexed = successors(versions.and_then(|it| it.newest_at(last)), |place| {
+            versions?.before(*place)
+        });
+        let packed = history.deletion_of(key, compaction.target());
+        let packed =
+            packed.filter(|place| *place <= last && versions.is_none_or(|it| *place < it.oldest()));
+        for place in indexed.chain(packed) {
             if found.len() == limit {
                 return (found, true);
             }
@@ -180,7 +186,6 @@ impl Store {
                     found.push(Version::Deletion(place.main, removed.authorship));
                 }
             }
-            next = versions.before(place);
         }
         (found, false)
     }

@@ -7,9 +7,9 @@
 use core::ops::Range;
 
 use super::content::Content;
-use super::history::Slot;
+use super::history::{Slot, Tombstones};
 use super::key_index::contains;
-use super::{Authorship, Blocks, Interval, Record, Revision, Store};
+use super::{Authorship, Interval, Record, Revision, Store};
 
 /// The most changes that [`Store::first_unread`] examines in its quick check and, below, in its search.
 const QUICK_SLOTS_MAX: usize = 4;
@@ -106,8 +106,14 @@ impl Store {
         (next <= shown).then_some(next)
     }
 
-    /// The first change of a key from a revision on.
+    /// A change of a key in the first revision that has one, from `from` on.
     fn change_of(&self, key: &[u8], from: i64) -> Option<Revision> {
+        // The index lacks packed tombstones.
+        if from == self.content.compaction.target()
+            && let Some(place) = self.content.history.deletion_of(key, from)
+        {
+            return Some(place);
+        }
         let versions = self.content.index.versions(key)?;
         if versions.newest().main < from {
             return None;
@@ -140,7 +146,14 @@ impl Store {
         revision: i64,
         told: usize,
     ) -> impl Iterator<Item = Change<'a>> {
+        self.content.compaction.note_read(revision);
         changes_in(self.content.history.slots_of(revision), interval, filter, revision, told)
+    }
+
+    /// Frees the records that were created for reading the deletions of the compacted revision. It costs
+    /// no more than those reads, and nothing without them.
+    pub fn clear_read_cache(&mut self) {
+        self.content.compaction.clear_cache(&mut self.content.history);
     }
 
     /// When a revision was made, and by whom; none if nothing of it is left.
@@ -198,7 +211,7 @@ pub(super) fn changes_in<'a>(
             told -= passed;
             within.start + passed..within.end
         });
-        let ended = places.filter_map(move |at| Some(&ended?[at]));
+        let ended = places.filter_map(move |at| Some(ended?.record(at)));
         put.into_iter().chain(ended.map(move |record| Change {
             revision,
             record,
@@ -230,8 +243,8 @@ fn has_change(slot: &Slot, interval: &Interval) -> bool {
 }
 
 /// The positions of a removal's deleted versions, which are sorted by key, that lie in an interval.
-fn within(ended: &Blocks<Record>, interval: &Interval) -> Range<usize> {
-    let first = |is_below: &dyn Fn(&[u8]) -> bool| ended.partition_point(|it| is_below(it.key()));
+fn within(ended: &Tombstones, interval: &Interval) -> Range<usize> {
+    let first = |is_below: &dyn Fn(&[u8]) -> bool| ended.partition_point(is_below);
     match interval {
         Interval::Key(only) => first(&|key| key < &only[..])..first(&|key| key <= &only[..]),
         Interval::Between(start, end) => {

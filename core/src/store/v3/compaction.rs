@@ -10,20 +10,24 @@
 //! ```
 //!
 //! A key that was deleted at the compacted revision itself keeps its tombstone. From format level 2 on, its
-//! value is dropped.
+//! value is dropped, and a removal of several keys is packed (`history::packing`).
 //!
 //! **Invariant**: nothing that is still being read is freed. A sweep begins only after the work that predates
 //! the compaction has finished: reads of older revisions, removals, and a checkpoint.
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::cell::Cell;
+use core::panic::AssertUnwindSafe;
 
-use super::history::History;
+use super::history::{History, PackedKeys};
 use super::key_index::{KeyIndex, Versions};
 use super::statistics::Statistics;
 use super::{Answer, Record, Revision};
 use crate::plant::Bug;
 use crate::store::WorkId;
+use crate::store::fragmentation::BYTES_PER_KEY;
 
 /// The cost of dropping a value, in keys of the slice budget. It takes a search and an allocation.
 const DROP_KEYS: usize = 4;
@@ -40,6 +44,8 @@ pub(super) struct Compaction {
     drops_values: bool,
     /// The last sweep kept such values, so it has to be repeated.
     repeats: bool,
+    /// A watcher may have read packed keys, which fills their cache.
+    was_read: AssertUnwindSafe<Cell<bool>>,
     /// The physical compactions that wait for the sweep: revision, work ID and response.
     waiting: Vec<(i64, WorkId, Answer)>,
 }
@@ -49,12 +55,41 @@ struct Sweep {
     to: i64,
     /// A key in the next index page to sweep. `None` once all pages are swept.
     next_page: Option<Box<[u8]>>,
+    /// The removals of revision `to` that are being packed, with their keys so far.
+    packing: BTreeMap<Revision, PackedKeys>,
+}
+
+impl Sweep {
+    /// Packs the first two changes of a swept key, if the second is such a removal. Returns whether the key has
+    /// later changes, or none if it is not packed.
+    fn pack(
+        &mut self,
+        key: &mut Record,
+        versions: &mut Versions,
+        history: &mut History,
+    ) -> Option<bool> {
+        let packed = self.packing.get_mut(&versions.iter().nth(1)?)?;
+        history.pack(versions.oldest(), packed);
+        let has_later = versions.len() > 2;
+        if has_later {
+            versions.forget(2);
+            *key = history.record(versions.oldest()).clone();
+        }
+        Some(has_later)
+    }
 }
 
 impl Compaction {
     /// Creates the state of a store that is swept up to `done`.
     pub(super) fn new(done: i64) -> Self {
-        Self { done, sweep: None, drops_values: false, repeats: false, waiting: Vec::new() }
+        Self {
+            done,
+            sweep: None,
+            drops_values: false,
+            repeats: false,
+            was_read: AssertUnwindSafe::default(),
+            waiting: Vec::new(),
+        }
     }
 
     /// From now on values are dropped that were deleted at the compacted revision.
@@ -78,6 +113,23 @@ impl Compaction {
     /// The revision up to which the store is swept.
     pub(super) fn done(&self) -> i64 {
         self.done
+    }
+
+    /// The revision of the running sweep, or else of the last one.
+    pub(super) fn target(&self) -> i64 {
+        self.sweep.as_ref().map_or(self.done, |sweep| sweep.to)
+    }
+
+    pub(super) fn note_read(&self, revision: i64) {
+        if revision == self.target() {
+            self.was_read.set(true);
+        }
+    }
+
+    pub(super) fn clear_cache(&self, history: &mut History) {
+        if self.was_read.take() {
+            history.clear_packed_cache(self.target());
+        }
     }
 
     /// Whether the store is swept up to this revision.
@@ -112,7 +164,15 @@ impl Compaction {
         keys: &mut usize,
     ) {
         self.repeats &= self.is_under_way();
-        let sweep = self.sweep.get_or_insert_with(|| Sweep { to, next_page: Some(Box::default()) });
+        let sweep = self.sweep.get_or_insert_with(|| {
+            if to > self.done {
+                // A packed key stands for a version and a tombstone.
+                statistics.versions_compacted += 2 * history.packed_len() as u64;
+            }
+            let removals = history.packable(to).filter(|_| self.drops_values);
+            let packing = removals.map(|place| (place, PackedKeys::new(to))).collect();
+            Sweep { to, next_page: Some(Box::default()), packing }
+        });
         while let Some(place) = sweep.next_page.take() {
             if *keys == 0 {
                 sweep.next_page = Some(place);
@@ -123,15 +183,23 @@ impl Compaction {
                 *keys = keys.saturating_sub(1);
                 let before = versions.len();
                 let fate = sweep_key(key, versions, history, sweep.to, keys);
-                if fate == Fate::Kept && self.drops_values {
-                    drop_deleted_value(key, versions, history, sweep.to, keys);
-                }
                 let left = if fate == Fate::Gone { 0 } else { versions.len() };
                 statistics.versions_compacted += (before - left) as u64;
                 is_cut |= fate == Fate::Cut;
+                // Keys must be packed in order, and a page that was cut is swept again.
+                if fate == Fate::Kept && self.drops_values && !is_cut {
+                    if let Some(has_later) = sweep.pack(key, versions, history) {
+                        *keys = keys.saturating_sub(1 + key.key().len() / BYTES_PER_KEY);
+                        return has_later;
+                    }
+                    drop_deleted_value(key, versions, history, sweep.to, keys);
+                }
                 fate != Fate::Gone
             });
             sweep.next_page = if is_cut { Some(place) } else { next };
+        }
+        while let Some((removal, packed)) = sweep.packing.pop_first() {
+            history.finish_packing(removal, packed);
         }
         if history.settle(sweep.to, keys) {
             self.done = sweep.to;

@@ -24,7 +24,7 @@ const PAGES_PER_KEY: usize = 64;
 ///
 /// # Invariants
 /// - Every place in the index has its slot in the history and vice versa, except for tombstones that a
-///   pending removal has yet to write.
+///   pending removal has yet to write, or that a sweep has packed.
 /// - `live_hash` is the sum of the hashes of all versions that are not followed by a written tombstone or a
 ///   newer version. Without pending removals, these are the live versions.
 #[derive(Debug)]
@@ -245,7 +245,7 @@ impl Content {
         if !self.compaction.is_under_way() {
             let changes = self.history.slots().map(|slot| match slot {
                 Slot::Put(record) => usize::from(!record.is_forgotten()),
-                Slot::Removal(removed) => removed.ended.len(),
+                Slot::Removal(removed) => removed.ended.versions().count(),
             });
             assert!(changes.sum::<usize>() == places, "index and history hold the same changes");
             self.check_blocks();

@@ -73,7 +73,7 @@ impl Hashing {
                             bytes += self.put_record(&mut buffer, record);
                         }
                         Slot::Removal(removed) if main > self.compact_revision => {
-                            put_tombstone(&mut buffer, main, before + at, removed.ended[at].key());
+                            put_tombstone(&mut buffer, main, before + at, removed.ended.key(at));
                         }
                         _ => {}
                     }

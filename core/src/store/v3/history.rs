@@ -12,8 +12,11 @@
 //! Compaction leaves few of the older changes. Those are taken out of their chunks, which go, and
 //! lie in `remains`.
 
+mod packed_keys;
+mod packing;
 mod placeholders;
 mod remains;
+mod tombstones;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
@@ -21,7 +24,10 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::ops::Range;
 
+pub(super) use self::packed_keys::PackedKeys;
+pub(super) use self::packing::{PackedTombstone, is_of_packed_key};
 use self::remains::Remains;
+pub(super) use self::tombstones::Tombstones;
 use super::cleanup_cost::KeyCount;
 use super::{Authorship, Blocks, Record, Revision};
 use crate::codec::DecodeError;
@@ -41,9 +47,8 @@ pub(super) enum Slot {
 /// The tombstones of one removal.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Removed {
-    /// The deleted versions, in key order. A tombstone needs no record of its own, because the deleted
-    /// version has the key. Empty until the removal is complete.
-    pub(super) ended: Blocks<Record>,
+    /// Empty until the removal is complete.
+    pub(super) ended: Tombstones,
     /// The time and author of the removal.
     pub(super) authorship: Authorship,
 }
@@ -73,13 +78,11 @@ pub(super) struct History {
     /// The shared empty record that replaces a freed version.
     forgotten: Record,
     /// The deleted versions of compacted removals, to be dropped a slice at a time.
-    litter: Vec<Blocks<Record>>,
+    litter: Vec<Tombstones>,
 }
 
 /// The memory that a version takes in addition to its encoding: index entry, slot and allocator overhead.
 const VERSION_OVERHEAD_BYTES: usize = 96;
-/// What a tombstone costs.
-const TOMBSTONE_BYTES: usize = 32;
 
 impl History {
     /// Creates a history at `revision` that holds no changes.
@@ -191,12 +194,8 @@ impl History {
 
     /// Completes a removal that was pushed empty.
     pub(super) fn complete(&mut self, place: Revision, ended: Blocks<Record>) {
-        let at = self.at(place);
-        let Slot::Removal(removed) = &mut self.chunk_mut(place.main).slots[at] else {
-            panic!("only a removal is completed: {place:?}");
-        };
-        assert!(removed.ended.is_empty(), "a removal is completed once");
-        removed.ended = ended;
+        let pushed = core::mem::replace(self.tombstones_mut(place), Tombstones::Versions(ended));
+        assert!(pushed.len() == 0, "a removal is completed once");
         self.bytes += slot_bytes(self.slot(place));
     }
 
@@ -370,8 +369,8 @@ impl History {
         }
     }
 
-    fn discard(&mut self, ended: Blocks<Record>) {
-        self.bytes -= tombstone_bytes(&ended);
+    fn discard(&mut self, ended: Tombstones) {
+        self.bytes -= ended.bytes() as u64;
         self.litter.push(ended);
     }
 
@@ -382,7 +381,7 @@ impl History {
                 return false;
             }
             *keys -= 1;
-            if !ended.pop() {
+            if !ended.dismantle() {
                 self.litter.pop();
             }
         }
@@ -398,7 +397,7 @@ impl History {
             };
             changes -= 1;
             let was_part = match chunk.slots.last_mut() {
-                Some(Slot::Removal(removed)) => removed.ended.pop(),
+                Some(Slot::Removal(removed)) => removed.ended.dismantle(),
                 Some(Slot::Put(_)) | None => false,
             };
             if !was_part && !chunk.slots.pop() {
@@ -424,10 +423,16 @@ impl Placed {
     }
 
     /// Adds the tombstone of a version. The tombstones of one place must arrive in key order.
-    pub(super) fn remove(&mut self, place: Revision, ended: Record, authorship: Authorship) {
+    pub(super) fn remove(
+        &mut self,
+        place: Revision,
+        ended: Record,
+        authorship: Authorship,
+    ) -> Result<(), &'static str> {
         let removed = self.removals.entry(place).or_default();
-        removed.ended.push(ended);
+        removed.ended.versions_mut().ok_or("a removal is partly packed")?.push(ended);
         removed.authorship = authorship;
+        Ok(())
     }
 
     /// The changes of the first chunk that has any, the last one first.
@@ -514,10 +519,7 @@ impl Founding {
             self.moved.insert(place, new);
             match history.slot(new) {
                 Slot::Put(record) => self.touched.push(record.clone()),
-                Slot::Removal(removed) => {
-                    let ended = (0..removed.ended.len()).map(|at| removed.ended[at].clone());
-                    self.touched.extend(ended);
-                }
+                Slot::Removal(removed) => self.touched.extend(removed.ended.versions().cloned()),
             }
         }
         Ok(())
@@ -553,12 +555,8 @@ fn slot_bytes(slot: &Slot) -> u64 {
         // small values would not get the store below its quota.
         Slot::Put(record) if !record.is_real() => record.key().len() as u64,
         Slot::Put(record) => (record.encoded_bytes() + VERSION_OVERHEAD_BYTES) as u64,
-        Slot::Removal(removed) => tombstone_bytes(&removed.ended),
+        Slot::Removal(removed) => removed.ended.bytes() as u64,
     }
-}
-
-fn tombstone_bytes(ended: &Blocks<Record>) -> u64 {
-    (ended.len() * TOMBSTONE_BYTES) as u64
 }
 
 #[cfg(test)]
@@ -568,6 +566,7 @@ mod tests {
     #[test]
     fn a_slot_is_three_words() {
         assert_eq!(size_of::<Slot>(), 3 * size_of::<usize>());
+        assert_eq!(size_of::<Tombstones>(), size_of::<Blocks<Record>>());
     }
 
     #[test]

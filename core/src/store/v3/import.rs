@@ -176,7 +176,7 @@ impl Import {
             follows && before.ended.key() < ended.key()
         });
         let (sub, place) = (place.sub, before.map_or(place, |before| before.place));
-        self.placed.remove(place, ended.clone(), authorship);
+        self.placed.remove(place, ended.clone(), authorship)?;
         key.versions.end(place);
         self.removal = Some(Removal { place, sub, ended });
         Ok(())

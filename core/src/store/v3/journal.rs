@@ -112,10 +112,17 @@ impl Journal {
                     *visits -= 1;
                     let sub = before + at;
                     self.next.1 = sub + 1;
+                    let placeholder;
                     let (record, is_removal, authorship) = match slot {
                         Slot::Put(record) if !record.is_real() => continue,
                         Slot::Put(record) => (record, false, record.authorship()),
-                        Slot::Removal(removed) => (&removed.ended[at], true, removed.authorship),
+                        Slot::Removal(removed) if removed.ended.is_packed() => {
+                            placeholder = Record::placeholder(main - 1, removed.ended.key(at));
+                            (&placeholder, true, removed.authorship)
+                        }
+                        Slot::Removal(removed) => {
+                            (removed.ended.record(at), true, removed.authorship)
+                        }
                     };
                     if !take(Entry { main, sub, record, is_removal, authorship }) {
                         return false;

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use super::changes::{changes_in, previous_of};
 use super::history::Slot;
-use super::{Change, Filter, Interval, Record, Revision, Store};
+use super::{Blocks, Change, Filter, Interval, Record, Revision, Store};
 
 /// An estimate of what a record takes beside its encoding.
 const RECORD_BYTES: usize = 32;
@@ -48,7 +48,9 @@ impl Cursor {
         for slot in &mut slots[self.slot..] {
             let next = match slot {
                 Slot::Put(record) => (self.record == 0).then_some(record),
-                Slot::Removal(removed) => removed.ended.make_mut(self.record),
+                Slot::Removal(removed) => {
+                    removed.ended.versions_mut().and_then(|it| it.make_mut(self.record))
+                }
             };
             if next.is_some() {
                 self.record += 1;
@@ -76,6 +78,12 @@ impl Store {
         });
         let (store, moves) = (self.identity.clone(), self.content.arena.moves);
         let (measured, copied) = Default::default();
+        // Packed keys have no records to measure. Reading them creates a placeholder for each.
+        let packed = slots.iter().map(|slot| match slot {
+            Slot::Removal(removed) if removed.ended.is_packed() => 2 * removed.ended.bytes(),
+            _ => 0,
+        });
+        let bytes: usize = packed.sum();
         KeptRevision {
             revision,
             slots,
@@ -83,9 +91,9 @@ impl Store {
             store,
             moves,
             measured,
-            bytes: 0,
+            bytes,
             copied,
-            freed_bytes: 0,
+            freed_bytes: bytes / 2,
         }
     }
 
@@ -170,12 +178,12 @@ impl KeptRevision {
         {
             *budget -= 1;
             let last = match slot {
-                Slot::Removal(removed) => removed.ended.last_mut(),
+                Slot::Removal(removed) => removed.ended.versions_mut().and_then(Blocks::last_mut),
                 Slot::Put(record) => Some(record),
             };
             self.freed_bytes += last.map_or(0, |record| record.exclusive_bytes());
             let was_part = match slot {
-                Slot::Removal(removed) => removed.ended.pop(),
+                Slot::Removal(removed) => removed.ended.dismantle(),
                 Slot::Put(_) => false,
             };
             if !was_part {
@@ -185,7 +193,8 @@ impl KeptRevision {
         self.slots.is_empty()
     }
 
-    /// The size of the small records whose last handle [`Self::dismantle`] has dropped.
+    /// The size of the small records whose last handle [`Self::dismantle`] has dropped. The placeholders of
+    /// packed keys are estimated.
     #[must_use]
     pub fn freed_bytes(&self) -> usize {
         self.freed_bytes

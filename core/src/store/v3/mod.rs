@@ -397,7 +397,7 @@ impl Store {
         self.content.index.alive()
     }
 
-    /// How many keys have a version or a tombstone.
+    /// How many keys are in the index. A key that the compacted revision has deleted may be left out.
     #[must_use]
     pub fn keys(&self) -> usize {
         self.content.index.len()

@@ -77,7 +77,7 @@ impl Content {
     fn handles(&self) -> impl Iterator<Item = &Record> {
         let deleted = self.history.slots().filter_map(|slot| match slot {
             Slot::Put(_) => None,
-            Slot::Removal(removed) => Some(removed.ended.iter()),
+            Slot::Removal(removed) => Some(removed.ended.versions()),
         });
         let attached = self.leases.iter().flat_map(|(id, _)| self.leases.keys(id, None));
         let keys = self.index.iter().map(|(key, _)| key);

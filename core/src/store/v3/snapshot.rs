@@ -19,6 +19,7 @@
 //! A key with a long history may not fit one block. The next block then begins with its *rest*, which has the
 //! same layout as a key.
 
+use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
@@ -30,7 +31,7 @@ use super::compaction::Compaction;
 use super::content::Content;
 use super::defragmentation::Defragmentation;
 use super::hashed::Remembered;
-use super::history::{Founding, History, Placed, Slot};
+use super::history::{Founding, History, PackedTombstone, Placed, Slot, is_of_packed_key};
 use super::key_index::{KeyIndex, Versions};
 use super::lease::{Lease, LeaseTable, Leases};
 use super::read_buffers::ReadBuffers;
@@ -158,69 +159,101 @@ impl Snapshot {
             && let Some(key) = self.last.clone()
         {
             let versions = content.index.versions(key.key()).expect("its changes are kept");
-            self.put_key(content, &key, versions, bytes_max, out);
+            self.put_key(content, &key, Some(versions), None, bytes_max, out);
         }
-        let (mut seen, mut is_complete) = (None, true);
         let (all, last) = (self.all.clone(), self.last.clone());
-        for (visited, (key, versions)) in content.index.range(&all, last.as_ref()).enumerate() {
-            if visited >= keys_max || out.len() >= bytes_max {
-                is_complete = false;
+        let mut indexed = content.index.range(&all, last.as_ref()).peekable();
+        let mut packed = content.history.packed_after(last.as_ref().map(Record::key)).peekable();
+        let mut seen = None;
+        for _ in 0..keys_max {
+            if out.len() >= bytes_max {
                 break;
             }
-            self.put_key(content, key, versions, bytes_max, out);
+            let tombstone =
+                packed.next_if(|it| indexed.peek().is_none_or(|(key, _)| it.key <= key.key()));
+            let entry = indexed.next_if(|(key, _)| tombstone.is_none_or(|it| it.key == key.key()));
+            let placeholder = tombstone.map(|it| Record::placeholder(it.placeholder.main, it.key));
+            let Some(key) = placeholder.map(Cow::Owned).or_else(|| Some(Cow::Borrowed(entry?.0)))
+            else {
+                break;
+            };
+            self.put_key(
+                content,
+                &key,
+                entry.map(|(_, versions)| versions),
+                tombstone,
+                bytes_max,
+                out,
+            );
             seen = Some(key);
         }
-        if let Some(seen) = seen.cloned() {
-            self.last = Some(seen);
+        if let Some(seen) = seen {
+            self.last = Some(seen.into_owned());
         }
-        is_complete && self.within.is_none()
+        indexed.peek().is_none() && packed.peek().is_none() && self.within.is_none()
     }
 
-    /// Writes a key's changes up to the pin, as far as there is room, but one at least.
+    /// Writes a key's changes up to the pin, as far as there is room, but one at least. A packed tombstone
+    /// precedes the changes in the index, and `key` is then its placeholder.
     fn put_key(
         &mut self,
         content: &Content,
         key: &Record,
-        versions: &Versions,
+        versions: Option<&Versions>,
+        packed: Option<PackedTombstone<'_>>,
         bytes_max: usize,
         out: &mut Vec<u8>,
     ) {
-        let Some(newest) = versions.newest_at(self.pin) else { return };
+        let tombstone = packed.map(|it| it.removal);
+        let Some(newest) = versions.and_then(|it| it.newest_at(self.pin)).or(tombstone) else {
+            return;
+        };
         let is_put = !content.history.is_removal(newest);
         let removal = content.removals.ending(key.key(), newest, self.pin).filter(|_| is_put);
         let (pin, written) = (self.pin, self.within.take());
-        let places = || versions.behind(written).take_while(|place| *place <= pin).chain(removal);
-        let mut room = bytes_max.saturating_sub(out.len());
+        let places = || {
+            let indexed = versions.into_iter().flat_map(|it| it.behind(written));
+            tombstone.into_iter().chain(indexed.take_while(|place| *place <= pin)).chain(removal)
+        };
+        let mut room =
+            bytes_max.saturating_sub(out.len() + packed.map_or(0, |_| key.encoded_bytes()));
         let fits = |place: &Revision| {
             let had_room = room > 0;
             room = room.saturating_sub(put_of(content, *place).map_or(1, Record::encoded_bytes));
             had_room
         };
         let count = places().take_while(fits).count().max(1);
-        out.put_count(count);
+        out.put_count(count + usize::from(packed.is_some()));
+        if let Some(packed) = packed {
+            put_change(packed.placeholder, &Slot::Put(key.clone()), out);
+        }
         for place in places().take(count) {
-            out.put_varint(place.main.cast_unsigned());
             let is_settled = place.main <= content.history.settled();
-            let before = is_settled.then(|| content.history.changes_before(place));
-            out.put_varint(u64::from(before.unwrap_or(place.sub)));
-            match content.history.slot(place) {
-                Slot::Put(record) => {
-                    out.put_flag(true);
-                    record.write(out);
-                }
-                Slot::Removal(removed) => {
-                    out.put_flag(false);
-                    let Authorship { time, author } = removed.authorship;
-                    out.put_varint((time.0 / NANOSECONDS).max(0).cast_unsigned());
-                    out.put_varint(author.0.into());
-                }
-            }
+            let sub = if is_settled { content.history.changes_before(place) } else { place.sub };
+            put_change(Revision { sub, ..place }, content.history.slot(place), out);
         }
         self.keys += u64::from(written.is_none());
         if places().nth(count).is_some() {
             self.within = places().nth(count - 1);
         } else if is_put && removal.is_none() {
             self.live_hash = self.live_hash.wrapping_add(content.history.record(newest).hash());
+        }
+    }
+}
+
+fn put_change(place: Revision, slot: &Slot, out: &mut Vec<u8>) {
+    out.put_varint(place.main.cast_unsigned());
+    out.put_varint(u64::from(place.sub));
+    match slot {
+        Slot::Put(record) => {
+            out.put_flag(true);
+            record.write(out);
+        }
+        Slot::Removal(removed) => {
+            out.put_flag(false);
+            let Authorship { time, author } = removed.authorship;
+            out.put_varint((time.0 / NANOSECONDS).max(0).cast_unsigned());
+            out.put_varint(author.0.into());
         }
     }
 }
@@ -247,8 +280,8 @@ pub struct Loader {
     keys: u64,
     live_hash: u64,
     leases: Leases,
-    /// A key has a lease that does not exist.
-    is_orphaned: bool,
+    /// What was found wrong with a complete key.
+    defect: Option<&'static str>,
     kept: Kept,
     arena: Arena,
     sampled_up_to: i64,
@@ -295,7 +328,7 @@ impl Loader {
             keys: 0,
             live_hash: 0,
             leases: Leases::default(),
-            is_orphaned: false,
+            defect: None,
             kept,
             arena: Arena::new(SLICE_KEYS),
             sampled_up_to: 0,
@@ -406,13 +439,23 @@ impl Loader {
 
     /// Completes the open key, and adds it to the hash, its lease and the index. Returns one of its versions.
     fn close(&mut self) -> Option<Record> {
-        let Open { key, versions, alive } = self.open.take()?;
+        let Open { key, mut versions, alive } = self.open.take()?;
         if let Some(alive) = alive {
             self.live_hash = self.live_hash.wrapping_add(alive.hash());
-            self.is_orphaned |= match &self.kept {
+            let is_orphaned = match &self.kept {
                 Kept::All(..) | Kept::Founding(..) => !self.leases.attach(&alive),
                 Kept::Places(_) => !self.leases.has_that_of(&alive),
             };
+            if is_orphaned {
+                self.defect = Some("a key has a lease that does not exist");
+            }
+        }
+        if is_of_packed_key(versions.oldest()) {
+            match versions.len() {
+                1 => self.defect = Some("a packed key has no tombstone"),
+                2 => return Some(key),
+                _ => versions.forget(2),
+            }
         }
         if let Kept::All(index, _) = &mut self.kept {
             index.push(key.clone(), versions);
@@ -433,12 +476,18 @@ impl Loader {
                 return Err(items.error("the changes of a key are out of order"));
             }
             let put = items.flag()?;
-            let put = put.then(|| self.read_record(items, buffers)).transpose()?;
+            let put = put.then(|| self.read_record(place, items, buffers)).transpose()?;
             let authorship = match put {
                 Some(_) => Authorship::default(),
                 None => self.read_authorship(items)?,
             };
             match (put, &mut open) {
+                (Some(record), open) if is_of_packed_key(place) => {
+                    if open.is_some() || record.is_real() || place.main >= self.swept {
+                        return Err(items.error("a version has the place of a packed key"));
+                    }
+                    put_version(open, place, record).map_err(|rule| items.error(rule))?;
+                }
                 (Some(record), open) => {
                     let before = open.as_ref().and_then(|open| open.alive.as_ref());
                     check_version(&record, place, before).map_err(|rule| items.error(rule))?;
@@ -446,9 +495,13 @@ impl Loader {
                     put_version(open, place, record).map_err(|rule| items.error(rule))?;
                 }
                 (None, Some(Open { versions, alive, .. })) if alive.is_some() => {
+                    let is_packed = is_of_packed_key(versions.newest());
                     versions.end(place);
                     if let Some(ended) = alive.take() {
-                        let kept = self.keep(place, &ended, Some(authorship));
+                        let kept = match is_packed {
+                            true => self.keep_packed(place, &ended, authorship),
+                            false => self.keep(place, &ended, Some(authorship)),
+                        };
                         kept.map_err(|rule| items.error(rule))?;
                     }
                 }
@@ -462,13 +515,14 @@ impl Loader {
 
     fn read_record(
         &mut self,
+        place: Revision,
         items: &mut Reader,
         buffers: &ReadBuffers,
     ) -> Result<Record, DecodeError> {
         let stored = items.block()?;
         let length = stored.len();
         let encoded = validated(stored, self.version)?;
-        if matches!(self.kept, Kept::Places(_)) {
+        if matches!(self.kept, Kept::Places(_)) || is_of_packed_key(place) {
             return Ok(Record::transient(encoded));
         }
         // A record in an older format was converted to a longer encoding, so the buffer's bytes cannot be
@@ -496,18 +550,40 @@ impl Loader {
         record: &Record,
         tombstone: Option<Authorship>,
     ) -> Result<(), &'static str> {
-        if place.main <= self.sampled_up_to {
-            let by = tombstone.or_else(|| record.is_real().then(|| record.authorship()));
-            let dated = by.filter(|by| by.time.0 > 0).map(|by| (place.main, by.time));
-            self.sample = self.sample.max(dated);
-        }
+        self.add_sample(place, || {
+            tombstone.or_else(|| record.is_real().then(|| record.authorship()))
+        });
         match (&mut self.kept, tombstone) {
-            (Kept::All(_, placed), Some(by)) => placed.remove(place, record.clone(), by),
+            (Kept::All(_, placed), Some(by)) => placed.remove(place, record.clone(), by)?,
             (Kept::All(_, placed), None) => placed.put(place, record.clone()),
             (Kept::Places(census), _) => return census.count(place, tombstone.is_some()),
             (Kept::Founding(..), _) => return Err("there are more changes than were declared"),
         }
         Ok(())
+    }
+
+    /// Keeps the tombstone of a packed key.
+    fn keep_packed(
+        &mut self,
+        place: Revision,
+        placeholder: &Record,
+        by: Authorship,
+    ) -> Result<(), &'static str> {
+        self.add_sample(place, || Some(by));
+        match &mut self.kept {
+            _ if place.main != self.swept => {
+                Err("a packed key was not deleted at the compacted revision")
+            }
+            Kept::All(_, placed) => placed.pack(place, placeholder.key(), by),
+            _ => self.keep(place, placeholder, Some(by)),
+        }
+    }
+
+    fn add_sample(&mut self, place: Revision, by: impl FnOnce() -> Option<Authorship>) {
+        if place.main <= self.sampled_up_to {
+            self.sample =
+                self.sample.max(by().filter(|by| by.time.0 > 0).map(|by| (place.main, by.time)));
+        }
     }
 
     fn read_place(&self, items: &mut Reader) -> Result<Revision, DecodeError> {
@@ -550,8 +626,8 @@ impl Loader {
         slice_keys: usize,
     ) -> Result<(Store, Census), DecodeError> {
         self.found(usize::MAX)?;
-        if self.is_orphaned {
-            return Err(DecodeError { rule: "a key has a lease that does not exist", offset: 0 });
+        if let Some(rule) = self.defect {
+            return Err(DecodeError { rule, offset: 0 });
         }
         let ((index, history), census) = match self.kept {
             Kept::All(..) => panic!("a history is made of what is kept"),
@@ -633,6 +709,10 @@ fn put_version(
             *open = Some(Open { key, versions, alive: Some(record) });
         }
         Some(open) if open.key.key() == record.key() => {
+            // The index must not keep the placeholder of a packed key, which may hold a read buffer.
+            if open.versions.len() == 2 && is_of_packed_key(open.versions.oldest()) {
+                open.key = record.clone();
+            }
             open.versions.put(place);
             open.alive = Some(record);
         }

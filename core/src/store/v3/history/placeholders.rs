@@ -1,9 +1,10 @@
 //! Drops the values that were deleted at the compacted revision.
 //!
 //! The tombstones of that revision stay, because a watch can start there. Each refers to the version that it
-//! deleted, which holds its key. No read can reach that version, so a placeholder replaces it.
+//! deleted, which holds its key. No read can reach that version, so a placeholder replaces it. Removals of
+//! several keys are usually packed instead (`packing`).
 
-use super::{History, Slot};
+use super::{History, Slot, Tombstones};
 use crate::store::v3::{Record, Revision};
 
 impl History {
@@ -12,7 +13,7 @@ impl History {
         self.slots_of(main).any(|slot| match slot {
             Slot::Put(_) => false,
             Slot::Removal(removed) => {
-                removed.ended.iter().any(|ended| ended.is_real() && ended.mod_revision() < main)
+                removed.ended.versions().any(|ended| ended.is_real() && ended.mod_revision() < main)
             }
         })
     }
@@ -38,12 +39,18 @@ impl History {
         self.count(&slot);
         *self.slot_mut(put) = slot;
         let Some(removal) = removal else { return };
-        let Slot::Removal(removed) = self.slot_mut(removal) else {
-            panic!("a tombstone belongs to a removal: {removal:?}");
-        };
-        let at = removed.ended.partition_point(|ended| ended.key() < new.key());
-        assert!(removed.ended[at].key() == new.key(), "a removal lists what it deleted");
-        removed.ended.set(at, new.clone());
+        let ended =
+            self.tombstones_mut(removal).versions_mut().expect("an indexed key is not packed");
+        let at = ended.partition_point(|ended| ended.key() < new.key());
+        assert!(ended[at].key() == new.key(), "a removal lists what it deleted");
+        ended.set(at, new.clone());
+    }
+
+    pub(super) fn tombstones_mut(&mut self, removal: Revision) -> &mut Tombstones {
+        match self.slot_mut(removal) {
+            Slot::Removal(removed) => &mut removed.ended,
+            Slot::Put(_) => panic!("a tombstone belongs to a removal: {removal:?}"),
+        }
     }
 
     fn slot_mut(&mut self, place: Revision) -> &mut Slot {

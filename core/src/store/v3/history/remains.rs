@@ -6,8 +6,8 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::{CHUNK_REVISIONS, Slot, offset};
-use crate::store::v3::{Blocks, Record, Revision};
+use super::{CHUNK_REVISIONS, Slot, Tombstones, offset};
+use crate::store::v3::{Record, Revision};
 
 /// A change that has survived compaction.
 #[derive(Debug)]
@@ -161,7 +161,7 @@ impl Remains {
     }
 
     /// Removes the tombstones of a main revision, and returns their deleted versions.
-    pub(super) fn forget_removals(&mut self, main: i64, gone: &Record) -> Vec<Blocks<Record>> {
+    pub(super) fn forget_removals(&mut self, main: i64, gone: &Record) -> Vec<Tombstones> {
         let mut taken = Vec::new();
         let number = main / CHUNK_REVISIONS;
         let Some(list) = self.lists.get_mut(&number) else { return taken };
@@ -183,11 +183,7 @@ impl Remains {
 
     /// Drops lists with about `changes` changes, and moves their deleted versions to `litter`. Returns
     /// whether none is left.
-    pub(super) fn dismantle(
-        &mut self,
-        changes: &mut usize,
-        litter: &mut Vec<Blocks<Record>>,
-    ) -> bool {
+    pub(super) fn dismantle(&mut self, changes: &mut usize, litter: &mut Vec<Tombstones>) -> bool {
         while let Some((_, list)) = self.lists.pop_last() {
             *changes = changes.saturating_sub(list.changes.len());
             litter.extend(list.changes.into_iter().filter_map(|change| match change.slot {

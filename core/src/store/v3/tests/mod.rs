@@ -3,6 +3,7 @@
 mod browsing;
 mod layout;
 mod model;
+mod packing;
 mod rules;
 mod slices;
 mod watching;
