@@ -56,17 +56,17 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
 }
 
 /// Whether `child` was forced from `parent`, once or repeatedly. Only a forced start keeps the cluster key.
-/// A history names no more than its parent, and below format level 3 not even that, but it has removed the
-/// members of all its ancestors.
+///
+/// A history names no more than its parent, and below format level 3 not even that. But a forced history has
+/// added all its members except one itself, so only its descendants can know two of them.
 fn was_forced_from(child: &Announcement, parent: &Announcement) -> bool {
     let (later, earlier) = (&child.profile, &parent.profile);
-    if later.root() != earlier.root() || !later.is_forced() || earlier.parent == Some(later.id) {
-        return false;
-    }
-    let are_siblings = later.parent.is_some() && later.parent == earlier.parent;
-    !earlier.is_forced()
+    let is_known =
+        |it: &&Listed| child.listed(it.id).is_some() || child.evidence.removed.contains(&it.id);
+    let is_descendant = !earlier.is_forced()
         || later.parent == Some(earlier.id)
-        || !are_siblings && has_removed_any(child, parent) && !has_removed_any(parent, child)
+        || parent.evidence.members.iter().filter(is_known).count() >= 2;
+    later.root() == earlier.root() && later.is_forced() && is_descendant
 }
 
 /// Whether `one` lists a running member of `other`, or has removed one. They have the same cluster ID, and

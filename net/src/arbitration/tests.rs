@@ -56,6 +56,8 @@ fn only_an_ancestor_stops_and_only_for_a_response_at_a_listed_address() {
     assert_eq!(decide(&root, &early_copy, Route::Address(MemberId(1))), Stop);
     let sibling = forced(side("key", &[2], &[2], 5), 3, &[1, 3]);
     assert_eq!(meet(&first, &sibling), [Serve, Serve]);
+    let child_of_sibling = forced(side("key", &[6], &[6], 5), 5, &[1, 2, 3]);
+    assert_eq!(meet(&first, &child_of_sibling), [Serve, Serve]);
 
     let (mut overruled, mut record) = (second, Record::default());
     record.add_successor(&root.profile);
