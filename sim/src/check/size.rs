@@ -34,10 +34,6 @@ pub fn overgrown(
     knobs: &Knobs,
     (ledger, starts): (&BTreeMap<Index, Entry>, u64),
 ) -> String {
-    // A checkpoint of the first entry is kept until there is a cluster key, which only a host proposes.
-    if disk.newest_checkpoint() == 1 && replica.state().cluster_key().is_none() {
-        return String::new();
-    }
     let (status, base) = (replica.status(), replica.raft().base().index);
     let sizes = |from: Index| ledger.range(from.next()..).map(|(_, entry)| entry.payload.len());
     // The newest checkpoint stands here, or earlier if the log is shorter than what may be kept.

@@ -152,7 +152,8 @@ impl Checkpoints {
         let is_useful = frees || restart.is_excessive(state.bytes(), self.log_bytes_min);
         let due = self.is_wanted || is_useful && !keeps_restored;
         let begins = due && now >= self.not_before && self.taking.is_none();
-        if !begins || applied.index <= base {
+        // Recovery would take a checkpoint of the first entry for a restored one.
+        if !begins || applied.index <= base || Bootstrap::is_initial_state(applied) {
             return;
         }
         let begun = match load.is_short {
