@@ -62,7 +62,11 @@ impl Replica {
     fn on_notice(&mut self, notice: Notice, effects: &mut Effects) {
         match notice {
             Notice::Overruled { index, .. } => {
-                return self.storage.on_overruled(index, &self.raft);
+                let is_repeated = self.storage.is_overruled();
+                self.storage.on_overruled(index, &self.raft);
+                if is_repeated {
+                    return;
+                }
             }
             Notice::Leader { leader: Some(leader), .. } => {
                 self.leader_changed_at = Some(self.now.monotonic);

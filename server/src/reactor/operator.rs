@@ -73,8 +73,13 @@ pub(super) fn notice(notice: Notice) {
                  leader"
             );
         }
-        // The member exits, and reports this as `StopReason::Overruled`.
-        Notice::Overruled { .. } => {}
+        Notice::Overruled { index, .. } => {
+            log::error!(
+                index = index.0;
+                "this member has committed entries that the leader lacks. It serves no clients, and \
+                 exits once it has recorded that. If its disk is full, free some space"
+            );
+        }
         Notice::Unreadable { file, reason } => {
             log::error!(
                 reason;

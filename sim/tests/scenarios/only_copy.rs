@@ -53,10 +53,9 @@ fn a_snapshot_of_format_level_3_does_not_replace_the_only_copy_of_a_lease() {
     assert_eq!(kept.v3().leases_len(), 1);
 }
 
-/// Without a record of the conflict, m2 would make only a precautionary copy, which later ones replace.
-#[test]
-fn a_member_with_the_only_copy_exits_only_after_it_has_recorded_that() {
-    let mut s = started(Level::Three);
+/// m2 has found that the leader lacks its write of "key", and has no disk space to record that.
+fn conflict_on_a_full_disk(version: Level) -> Scenario {
+    let mut s = started(version);
     s.wait(seconds(2));
     let copies = [s.copy_directory(0), s.copy_directory(1)];
     s.put(2, "key", "value");
@@ -76,8 +75,29 @@ fn a_member_with_the_only_copy_exits_only_after_it_has_recorded_that() {
     s.wait(seconds(10));
     assert!(s.replica(2).is_some_and(Replica::is_fenced), "m2 waits for disk space");
     s.expect_unavailable(2);
+    s
+}
+
+/// Without a record of the conflict, m2 would make only a precautionary copy, which later ones replace.
+#[test]
+fn a_member_with_the_only_copy_exits_only_after_it_has_recorded_that() {
+    let mut s = conflict_on_a_full_disk(Level::Three);
     s.heal_disk(2);
     s.until("m2 exits", |s| s.replica(2).is_none());
+}
+
+#[test]
+fn a_member_that_is_killed_before_that_record_still_keeps_the_only_copy() {
+    for version in [Level::Three, Level::CURRENT] {
+        let mut s = conflict_on_a_full_disk(version);
+        s.kill(2);
+        s.heal_disk(2);
+        outgrow_log(&mut s);
+        s.restart(2);
+        s.expect(2, "key", "other");
+        let kept = s.set_aside_state(2).expect("m2 has set its state aside");
+        assert!(kept.v3().records_at(kept.revision()).any(|it| it.value() == b"value"));
+    }
 }
 
 /// Whether m2 sets its state aside when it needs a snapshot at format level 3, and no voter has restarted.
