@@ -112,13 +112,20 @@ impl RecordFiles for LentDisk {
         let mut content = disk.record_files.get(&file).ok_or(StartError::Disk)?.to_vec();
         let sectors = Vec::from_iter(text.as_bytes().chunks(SECTOR_BYTES));
         let grows = sectors.len() > content.len().div_ceil(SECTOR_BYTES);
-        let result = disk.change(grows, sectors.len(), |_, sector| {
+        let needs_space = grows || disk.fails_overwrites();
+        let result = disk.change(needs_space, sectors.len(), |_, sector| {
             let (start, bytes) = (sector * SECTOR_BYTES, sectors[sector]);
             content.resize(content.len().max(start + bytes.len()), 0);
             content[start..][..bytes.len()].copy_from_slice(bytes);
         });
         disk.record_files.insert(file, content.into());
         result
+    }
+
+    fn truncate(&mut self, file: RecordFile, length: usize) -> Result<(), StartError> {
+        self.0.borrow_mut().change(false, 1, |disk, _| {
+            disk.record_files.entry(file).and_modify(|content| content.truncate(length));
+        })
     }
 
     fn remove(&mut self, file: RecordFile) -> Result<(), StartError> {

@@ -30,7 +30,7 @@ impl Default for Space {
 pub(crate) enum Shortage {
     /// It also takes all that the member frees.
     Total,
-    /// The same on a copy-on-write file system, where the WAL and the `mark` file cannot be overwritten.
+    /// The same on a copy-on-write file system, where no file can be overwritten.
     CopyOnWrite,
     /// It leaves so many bytes for all files of the member.
     Leaves(u64),
@@ -61,6 +61,10 @@ impl Disk {
         self.space.shortage = self.chance.pick(&kinds);
     }
 
+    pub(super) fn fails_overwrites(&self) -> bool {
+        self.condition.full && self.space.shortage == Shortage::CopyOnWrite
+    }
+
     /// The free space without which an operation fails.
     fn needed_bytes(&self, op: &DiskOp) -> u64 {
         let (file, offset, length) = match op {
@@ -72,7 +76,7 @@ impl Disk {
             DiskOp::Create(_) => return 1,
             DiskOp::Publish(_) | DiskOp::Remove(_) | DiskOp::SetAside(_) => return 0,
         };
-        if self.condition.full && self.space.shortage == Shortage::CopyOnWrite {
+        if self.fails_overwrites() {
             return length;
         }
         let slot = self.files.get(file);

@@ -112,9 +112,11 @@ impl Scenario {
         self.world.fleet.machines[at].disk.space.shortage = Shortage::Leaves(bytes);
     }
 
-    /// From now on, [`Self::fill_disk`] also fails overwrites of the WAL and the `mark` file, as on btrfs.
+    /// From now on, [`Self::fill_disk`] also fails overwrites, as on btrfs.
     pub fn use_copy_on_write(&mut self, at: usize) {
         self.world.fleet.machines[at].disk.space.shortage = Shortage::CopyOnWrite;
+        // A member that yields on such a disk refuses to start again.
+        self.world.services[at].is_damaged = true;
     }
 
     /// Lets a fault strike after so many more writes of a start or of its small files.

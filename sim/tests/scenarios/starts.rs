@@ -92,11 +92,23 @@ fn a_member_remembers_that_it_has_yielded() {
 
 #[test]
 fn a_quorum_whose_disks_are_full_remembers_that_it_has_yielded() {
+    yield_on_full_disks(Scenario::fill_disk);
+}
+
+#[test]
+fn a_quorum_that_cannot_even_overwrite_a_file_remembers_that_it_has_yielded() {
+    yield_on_full_disks(|s, at| {
+        s.use_copy_on_write(at);
+        s.fill_disk(at);
+    });
+}
+
+fn yield_on_full_disks(fill: fn(&mut Scenario, usize)) {
     let mut s = forced();
     s.pause(0);
     (1..3).for_each(|at| s.restart(at));
     s.expect(1, "key", "old");
-    (1..3).for_each(|at| s.fill_disk(at));
+    (1..3).for_each(|at| fill(&mut s, at));
     s.resume(0);
     s.wait(seconds(4));
     (0..3).for_each(|at| s.kill(at));

@@ -50,8 +50,12 @@ pub trait RecordFiles {
     /// Creates or replaces a file atomically, which needs free space.
     fn replace(&mut self, file: RecordFile, text: &str) -> Result<(), Self::Error>;
 
-    /// Writes over the beginning of an existing file. That needs no space, but only one sector is atomic.
+    /// Writes over the beginning of an existing file. That needs no space unless the file system copies on
+    /// write, but only one sector is atomic.
     fn overwrite(&mut self, file: RecordFile, text: &str) -> Result<(), Self::Error>;
+
+    /// Shortens an existing file to a whole number of blocks. That needs no new data block.
+    fn truncate(&mut self, file: RecordFile, length: usize) -> Result<(), Self::Error>;
 
     /// Deletes a file, if it exists.
     fn remove(&mut self, file: RecordFile) -> Result<(), Self::Error>;

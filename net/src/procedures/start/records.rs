@@ -16,6 +16,10 @@ pub const YIELDED_LAYOUT_VERSION: u64 = 3;
 /// The padding after the record in `history`. It reserves space, so that a verdict can be written on a full
 /// disk.
 const RESERVED_BYTES: usize = 16 << 10;
+/// A full copy-on-write file system refuses overwrites too, but can shorten a file. So one block of the padding
+/// ends with this byte, and a `history` that is truncated after it belongs to a history that has yielded.
+const YIELD_MARKER: u8 = b'\t';
+const BLOCK_BYTES: usize = 4_096;
 
 /// The fields of `layout`. They are all null if the file is missing or damaged.
 pub(super) fn read_layout<F: RecordFiles>(files: &mut F) -> Result<Value, F::Error> {
@@ -26,12 +30,18 @@ pub(super) fn read_layout<F: RecordFiles>(files: &mut F) -> Result<Value, F::Err
 /// Reads `history`. A damaged one is reported to `warn`, and counts as empty.
 ///
 /// # Errors
-/// If it is damaged, and `layout` says that it held a verdict against this member.
+/// If it is damaged, and `layout` says that it held a verdict against this member. Or if it only marks such
+/// a verdict, because the disk was full.
 pub fn read_history<F: RecordFiles>(
     files: &mut F,
     warn: impl FnOnce(&str),
 ) -> Result<Record, Refusal<F::Error>> {
-    let reason = match files.read(RecordFile::History).map(|it| it.map(|it| Record::decode(&it))) {
+    let (path, stored) = (files.path(RecordFile::History), files.read(RecordFile::History));
+    if matches!(&stored, Ok(Some(bytes)) if only_marks_verdict(bytes)) {
+        let reason = "the disk was too full to store the verdict".to_owned();
+        return Err(Refusal::DamagedVerdict { path, reason });
+    }
+    let reason = match stored.map(|it| it.map(|it| Record::decode(&it))) {
         Ok(Some(Ok(record))) => return Ok(record),
         Ok(None) => {
             // Deleting the file is the operator's way out if it is damaged.
@@ -45,7 +55,6 @@ pub fn read_history<F: RecordFiles>(
         Ok(Some(Err(error))) => error.to_string(),
         Err(error) => error.to_string(),
     };
-    let path = files.path(RecordFile::History);
     if read_layout(files)?["version"] == YIELDED_LAYOUT_VERSION {
         return Err(Refusal::DamagedVerdict { path, reason });
     }
@@ -61,7 +70,11 @@ pub fn store_history<F: RecordFiles>(files: &mut F, record: &Record) -> Result<(
     if record.has_yielded() {
         // From here on, a torn record stops the next start instead of passing for an empty one.
         let guarded = set_layout_version(files, YIELDED_LAYOUT_VERSION);
-        return write_history(files, record).and(guarded);
+        let written = write_history(files, record);
+        if written.is_err() {
+            mark_verdict(files)?;
+        }
+        return written.and(guarded);
     }
     // A removal by a forced start ends with the verdict.
     if read_layout(files)?["version"] == YIELDED_LAYOUT_VERSION {
@@ -73,7 +86,8 @@ pub fn store_history<F: RecordFiles>(files: &mut F, record: &Record) -> Result<(
 
 fn write_history<F: RecordFiles>(files: &mut F, record: &Record) -> Result<(), F::Error> {
     let (text, stored) = (record.encode(), files.read(RecordFile::History).ok().flatten());
-    let (padded, stored) = (pad(&text, text.len() + RESERVED_BYTES), stored.unwrap_or_default());
+    let (padded, stored) =
+        (pad_history(&text, text.len() + RESERVED_BYTES), stored.unwrap_or_default());
     if stored == padded.as_bytes() {
         return Ok(());
     }
@@ -82,9 +96,36 @@ fn write_history<F: RecordFiles>(files: &mut F, record: &Record) -> Result<(), F
         || Record::decode(&stored).unwrap_or_default().disputes != record.disputes;
     match files.replace(RecordFile::History, &padded) {
         Err(_) if has_new_verdict() => {
-            files.overwrite(RecordFile::History, &pad(&text, stored.len()))
+            files.overwrite(RecordFile::History, &pad_history(&text, stored.len()))
         }
         result => result,
+    }
+}
+
+/// Truncates `history` after its [`YIELD_MARKER`], unless it holds a verdict against this member.
+fn mark_verdict<F: RecordFiles>(files: &mut F) -> Result<(), F::Error> {
+    let stored = files.read(RecordFile::History)?.unwrap_or_default();
+    match stored.iter().position(|byte| *byte == YIELD_MARKER) {
+        Some(at) if only_marks_verdict(&stored[..=at]) => {
+            files.truncate(RecordFile::History, at + 1)
+        }
+        _ => Ok(()),
+    }
+}
+
+fn only_marks_verdict(stored: &[u8]) -> bool {
+    stored.len().is_multiple_of(BLOCK_BYTES)
+        && stored.ends_with(&[b' ', YIELD_MARKER])
+        && !Record::decode(stored).is_ok_and(|it| it.has_yielded())
+}
+
+/// Pads a record, with a [`YIELD_MARKER`] if that is not the last byte.
+fn pad_history(text: &str, length: usize) -> String {
+    match (text.len() + 2).next_multiple_of(BLOCK_BYTES) {
+        end if end < length => {
+            pad(&format!("{}{}", pad(text, end - 1), char::from(YIELD_MARKER)), length)
+        }
+        _ => pad(text, length),
     }
 }
 

@@ -50,6 +50,12 @@ impl RecordFiles for MemberFiles {
         )
     }
 
+    fn truncate(&mut self, file: RecordFile, length: usize) -> Result<(), DataDirError> {
+        let path = self.0.join(file.name());
+        let opened = at(&path, OpenOptions::new().write(true).open(&path))?;
+        at(&path, opened.set_len(length as u64).and_then(|()| crate::system::os::sync_all(&opened)))
+    }
+
     fn remove(&mut self, file: RecordFile) -> Result<(), DataDirError> {
         durable::remove(&self.0.join(file.name()))
     }
