@@ -1,5 +1,7 @@
-//! The administrator: a client of the RPCs that the workload does not use. It runs the errands of
-//! `errands.txt`, and also compares what members report as their status and hashes.
+//! The administrator: a client of the RPCs that the workload does not use.
+//!
+//! It runs the scripted call sequences (errands) in `errands.txt`, and checks the status and the hashes
+//! that members report.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -28,13 +30,13 @@ const PATIENCE: u64 = 2_500_000_000;
 /// Methods whose streams do not end by themselves.
 const ENDLESS: [&str; 3] = ["Health/Watch", "\"stream\":true", "ServerReflection"];
 
-/// See the module.
+/// The state of the administrator client.
 #[derive(Debug)]
 pub(super) struct Administrator {
-    /// The alarm that it raises now and then.
+    /// The alarm that the administrator occasionally raises.
     pub(super) raises: Option<Kind>,
     errand: Option<Box<Errand>>,
-    /// The hash of each revision, by the revision that was compacted.
+    /// The first `HashKV` result seen for each pair of hashed revision and compact revision.
     hashes: BTreeMap<(i64, i64), u32>,
 }
 
@@ -42,7 +44,7 @@ pub(super) struct Administrator {
 struct Errand {
     ear: Ear,
     seat: usize,
-    /// The first one is open.
+    /// The remaining calls. The first is in flight.
     lines: VecDeque<Line>,
     call: usize,
     asked: u64,
@@ -73,7 +75,7 @@ impl HostWorld {
         }
     }
 
-    /// It has rested, or has waited for too long.
+    /// Handles the administrator's timer: its pause is over, or its call has timed out.
     pub(super) fn on_administrator(&mut self, guest: usize) -> Verdict {
         if let Some(errand) = &self.administrator(guest).errand {
             let (call, seat, wire, asked) =
@@ -109,7 +111,7 @@ impl HostWorld {
             ("$ME", self.fleet.machines[seat].identity.id.0.to_string()),
             ("$URL", self.fleet.machines[seat].identity.peer_urls[0].clone()),
             ("$OTHER", self.fleet.machines[other].identity.id.0.to_string()),
-            // Round, so that several members are asked for the same one.
+            // Rounded down, so that several members are asked for the same revision.
             ("$REVISION", (newest / 16 * 16).max(1).to_string()),
             ("$LARGE", "x".repeat(if self.fleet.wires.is_narrow() { 0 } else { 70_000 })),
             ("$MANY", ["{\"key\":\"k\"}"; 129].join(",")),

@@ -1,4 +1,5 @@
-//! Clients: each keeps a connection to some member, asks over it, and remembers what it was told.
+//! Workload clients: each sends requests over a connection to one member, and records the outcomes in
+//! the history.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -39,7 +40,7 @@ pub(super) enum Dialect {
 }
 
 impl Dialect {
-    /// The request in this dialect, if it can be said.
+    /// Encodes the request, or returns `None` if this dialect does not support it.
     fn call(self, request: &Request) -> Option<Call> {
         let v3 = matches!(
             request,
@@ -67,10 +68,10 @@ impl Dialect {
 struct Open {
     operation: usize,
     request: Request,
-    /// The client gives up then. Without faults it waits for as long as the connection is not silent.
+    /// The client's deadline. Without faults there is none, and it waits as long as bytes keep flowing.
     until: Option<u64>,
     is_streamed: bool,
-    /// What the member had told anyone before.
+    /// The highest v3 revision and v2 index that the member had returned before this call began.
     told: (i64, u64),
     status: u16,
     fields: Fields,
@@ -83,7 +84,7 @@ pub(super) struct Line {
     pub(super) seat: usize,
     pub(super) wire: WireId,
     pub(super) talk: Talk,
-    /// The member takes no more calls.
+    /// The member accepts no more calls on this connection.
     last: bool,
     calls: BTreeMap<Token, Open>,
     /// When a byte last went either way, or a call began on the idle connection.
@@ -94,14 +95,14 @@ pub(super) struct Line {
 #[derive(Debug)]
 pub(super) struct Client {
     pub(super) dialect: Dialect,
-    /// How many answers it got.
+    /// How many responses showed that the member serves requests.
     pub(super) served: usize,
-    /// How many calls it has open at once.
+    /// The maximum number of calls in flight.
     depth: usize,
     pub(super) line: Option<Line>,
-    /// It stays with this member, and asks only what must succeed.
+    /// If set, the client only connects to this seat, and only sends requests that must succeed.
     pub(super) probes: Option<usize>,
-    /// It asks the leader only what a full store or an alarm needs.
+    /// The client only sends the leader the requests that free space or disarm an alarm.
     frees_space: bool,
     asked: Token,
 }
@@ -113,7 +114,7 @@ impl Client {
         Self { dialect, served: 0, depth, line: None, probes: None, frees_space: false, asked: 0 }
     }
 
-    /// One that shows whether a member works.
+    /// A client that checks whether the member at `seat` serves writes.
     pub(super) fn probing(seat: usize, dialect: Dialect) -> Self {
         let (probes, frees_space) = (Some(seat), false);
         Self { dialect, served: 0, depth: 1, line: None, probes, frees_space, asked: 0 }
@@ -125,19 +126,19 @@ impl Client {
 }
 
 impl HostWorld {
-    /// A guest waits a while, then goes on.
+    /// Sets the guest's timer to a random delay of at most `most`.
     pub(super) fn rest(&mut self, guest: usize, most: Duration) {
         let wait = self.fleet.chance.between(1, nanos(most).max(1));
         self.wait(guest, self.fleet.now + wait);
     }
 
-    /// A guest goes on then, unless it is disturbed before.
+    /// Sets the guest's timer, and invalidates its previous one.
     pub(super) fn wait(&mut self, guest: usize, until: u64) {
         self.epochs[guest] += 1;
         self.fleet.set_timer(until, guest, self.epochs[guest]);
     }
 
-    /// A guest's own time has come.
+    /// Handles the expiry of a guest's timer.
     pub(super) fn on_guest(&mut self, guest: usize) -> Verdict {
         match &self.guests[guest] {
             Guest::Client(_) => self.on_client(guest),
@@ -156,7 +157,7 @@ impl HostWorld {
         }
     }
 
-    /// A guest's connection is open, can be read or written, or is broken.
+    /// Handles a guest's connection becoming established, readable, writable or broken.
     pub(super) fn on_guest_wire(&mut self, guest: usize, wire: WireId) -> Verdict {
         match &self.guests[guest] {
             Guest::Client(client) => {
@@ -208,7 +209,7 @@ impl HostWorld {
         let now = self.fleet.now;
         self.check_line(guest)?;
         let frees_space = self.client(guest).frees_space;
-        // While faults strike, the operator is slow, so that stores stay full.
+        // While faults are injected, space is freed slowly, so that stores stay full for a while.
         if frees_space && self.open_calls(guest) == 0 {
             self.leave(guest);
             if self.next_remedy().is_none()
@@ -260,14 +261,14 @@ impl HostWorld {
         Ok(())
     }
 
-    /// The oldest call that the client does not give up, and the state of its connection.
+    /// The oldest call without a deadline: its operation, seat, connection, and time of last activity.
     fn patient_call(&mut self, guest: usize) -> Option<(usize, usize, WireId, u64)> {
         let line = self.client(guest).line.as_ref()?;
         let open = line.calls.values().find(|open| open.until.is_none())?;
         Some((open.operation, line.seat, line.wire, line.active_at))
     }
 
-    /// When the client looks up next.
+    /// Schedules the client's next timer.
     fn plan(&mut self, guest: usize) {
         let think =
             self.fleet.now + self.fleet.chance.between(1, nanos(self.fleet.swarm.think_max));
@@ -297,7 +298,7 @@ impl HostWorld {
             Some(Line { seat, wire, talk, last: false, calls: BTreeMap::new(), active_at });
     }
 
-    /// Puts as many calls on the line as the client keeps open.
+    /// Sends requests until the client has `depth` calls in flight.
     fn ask_more(&mut self, guest: usize) {
         loop {
             let probes = self.client(guest).probes.is_some();
@@ -354,7 +355,7 @@ impl HostWorld {
         }
     }
 
-    /// A request that can be said in a dialect.
+    /// Draws a request that the dialect supports.
     fn question(&mut self, dialect: Dialect, probes: bool) -> (Request, Call) {
         let newest = self.fleet.machines.iter().map(|member| member.told.0).max().unwrap_or(0);
         loop {
@@ -380,7 +381,7 @@ impl HostWorld {
         }
     }
 
-    /// Writes and reads what there is.
+    /// Writes pending output, and handles all available input.
     fn converse(&mut self, guest: usize) -> Verdict {
         while let Guest::Client(Client { line: Some(line), .. }) = &mut self.guests[guest] {
             let unsent = line.talk.output().len();
@@ -464,7 +465,8 @@ impl HostWorld {
         Ok(())
     }
 
-    /// A member never shows less than it had shown to anyone before, restarts included.
+    /// Checks that a member's revision and v2 index never fall below what it has returned to any client
+    /// before, even across restarts.
     fn keeps_up(
         &mut self,
         (call, seat): (usize, usize),
@@ -475,7 +477,7 @@ impl HostWorld {
         let (revision, index) = match &**response {
             Response::V3(Ok(answer)) => (answer.revision(), u64::MAX),
             Response::V2(Ok(event)) => (i64::MAX, event.index),
-            // Whoever is denied is not told of any index.
+            // A permission error does not carry the store's index.
             Response::V2(Err(error)) if error.kind == ErrorKind::Unauthorized => return Ok(()),
             Response::V2(Err(error)) => (i64::MAX, error.index),
             _ => return Ok(()),
@@ -498,7 +500,8 @@ impl HostWorld {
         Ok(())
     }
 
-    /// A member resets a stream, or closes the connection. In a fast world no call may be open.
+    /// Checks a stream reset or a closed connection: if it drops an open call, a recorded disturbance
+    /// must explain that.
     fn check_dropped(&mut self, guest: usize, token: Option<Token>) -> Verdict {
         let Guest::Client(Client { line: Some(line), .. }) = &self.guests[guest] else {
             return Ok(());
@@ -511,7 +514,7 @@ impl HostWorld {
         })
     }
 
-    /// The client does not wait for this answer any longer.
+    /// Abandons a call. If the protocol cannot cancel it, the client disconnects.
     fn give_up(&mut self, guest: usize, token: Token) {
         let Some(line) = &mut self.client(guest).line else { return };
         if line.talk.cancel(token) {
@@ -529,14 +532,14 @@ impl HostWorld {
         self.history.end(operation, self.fleet.now, outcome);
     }
 
-    /// The client goes away in the middle of everything.
+    /// Disconnects the client, and records its open calls as lost.
     pub(super) fn leave(&mut self, guest: usize) {
         let Some(wire) = self.client(guest).line.as_ref().map(|line| line.wire) else { return };
         let how = self.disconnect(wire);
         self.forget_line(guest, how);
     }
 
-    /// The connection has ended.
+    /// Cleans up after a connection that the member or the network has ended.
     fn hang_up(&mut self, guest: usize) {
         if let Some(wire) = self.client(guest).line.as_ref().map(|line| line.wire) {
             self.fleet.wires.close(wire, 0);
@@ -553,7 +556,7 @@ impl HostWorld {
         self.rest(guest, self.fleet.swarm.think_max);
     }
 
-    /// Operations of a client that are open.
+    /// The number of calls that the guest has in flight.
     pub(super) fn open_calls(&self, guest: usize) -> usize {
         match &self.guests[guest] {
             Guest::Client(client) => client.line.as_ref().map_or(0, |line| line.calls.len()),

@@ -1,4 +1,4 @@
-//! Reads `errands.txt`, whose head describes its format.
+//! Parses `errands.txt`, the administrator's scripted calls. The top of that file describes the format.
 
 use bytes::Bytes;
 use prost::encoding::{WireType, encode_key, encode_varint};
@@ -72,7 +72,7 @@ impl Line {
     }
 }
 
-/// A message in protobuf.
+/// Encodes a JSON value as the protobuf message that `descriptor` describes.
 fn encode(descriptor: &Descriptor, message: &Value) -> Vec<u8> {
     let mut out = Vec::new();
     for (name, value) in message.as_object().expect("a message is an object") {

@@ -1,4 +1,4 @@
-//! The end of a run: healing, progress, the last power cut, and the judgement of the history.
+//! The end of a run: heals all faults, requires progress, cuts the power, and checks the history.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ use crate::wires::BURST_BYTES;
 use crate::wires::WireId;
 use crate::world::{Step, World, disks, idle, processes, slow_disks};
 
-/// What clients may have to wait for what is still open, and the cluster for its last election.
+/// How long open calls and the cluster's last election may take once faults have ended.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 impl HostWorld {
@@ -39,7 +39,7 @@ impl HostWorld {
             && replicas.any(|it| it.leader_reason() == LeaderReason::NoCommits)
     }
 
-    /// Heals, demands progress, and judges.
+    /// Ends the faults, requires the cluster to recover, and runs the final checks.
     pub(super) fn finish(&mut self) -> Verdict {
         if self.fleet.swarm.is_calm() && !self.has_resigned_during_burst() {
             self.fleet.histories[HISTORY].was_quiet()?;
@@ -68,7 +68,8 @@ impl HostWorld {
         self.hold_minority_down();
         self.settle("a majority is healed").under(Rule::Recovers)?;
         self.fleet.machines.iter_mut().for_each(|member| member.held_down = false);
-        // Whoever will not start again must say so while there is somebody to replace it.
+        // Restart members with damaged disks now: one that refuses to start must do so while the
+        // operator is still there to replace it.
         for seat in 0..self.fleet.machines.len() {
             if self.fleet.machines[seat].disk.is_damaged() {
                 self.fleet.crash(seat, Crash::Process);
@@ -84,7 +85,7 @@ impl HostWorld {
         for member in self.fleet.machines.iter().filter(|member| !member.disk.is_damaged()) {
             check_chunks(&member.disk, &self.fleet.swarm.knobs).under(Rule::Bounded)?;
         }
-        // Connections give back their room when they were idle for a second.
+        // Connections release their buffers after one idle second.
         let idle = self.fleet.now + nanos(Duration::from_millis(1_300));
         self.run_until(|world| world.fleet.now >= idle)?;
         let found =
@@ -149,7 +150,7 @@ impl HostWorld {
 
     /// In some worlds, the settled cluster is left alone for a while.
     fn stay_idle(&mut self) -> Verdict {
-        // A backup takes checkpoints by the clock.
+        // Backups take checkpoints on a timer, so such a cluster is never idle.
         if self.fleet.backs_up() || !self.fleet.chance.per_mille(300) {
             return Ok(());
         }
@@ -160,7 +161,7 @@ impl HostWorld {
         idle::check(&mut self.fleet, &settled, &rested)
     }
 
-    /// Who votes, by seat, as the member knows it that is furthest ahead.
+    /// The seats of the voters, according to the member with the highest applied index.
     fn voting_seats(&self) -> Vec<usize> {
         let replicas = self.fleet.machines.iter().filter_map(Machine::replica);
         let furthest = replicas.max_by_key(|replica| replica.status().applied_index);
@@ -170,13 +171,13 @@ impl HostWorld {
         seats.filter(|seat| voters.contains(&self.fleet.machines[*seat].identity.id)).collect()
     }
 
-    /// Half of the time, as many voters as may be missing stay away for now.
+    /// In half of the runs, keeps as many voters down as the quorum tolerates.
     fn hold_minority_down(&mut self) {
         let mut seats = self.voting_seats();
-        // A change that is still under way may shrink the quorum's reserve by one.
+        // A pending membership change may reduce the number of tolerated failures by one.
         let moves = usize::from(self.fleet.swarm.faults.contains_key(&Fault::Membership));
         let may_miss = (seats.len().saturating_sub(1) / 2).saturating_sub(moves);
-        // Who has just joined, and does not know it yet, helps nobody to a majority.
+        // A new member that has not applied its own addition yet cannot be counted on for a quorum.
         let joins = |m: &Machine| {
             m.replica().is_some_and(|it| !it.membership().members.contains_key(&m.identity.id))
         };
@@ -226,8 +227,8 @@ impl HostWorld {
         })
     }
 
-    /// Everyone who may runs, agrees on a leader, has what was committed, and serves a write of
-    /// each API.
+    /// Starts all members that may run, and requires that they agree on a leader and catch up, and that
+    /// each voter serves a write of each API in use.
     fn settle(&mut self, phase: &'static str) -> Verdict {
         self.fleet.trace.record(self.fleet.now, &Step::Phase(phase));
         let patience = PATIENCE + self.fleet.swarm.knobs.election_timeout * 40;
@@ -298,7 +299,7 @@ impl HostWorld {
         })
     }
 
-    /// Probing clients go home.
+    /// Disconnects and stops the probing clients, which are the guests from index `before` on.
     fn dismiss(&mut self, before: usize) {
         for guest in before..self.guests.len() {
             self.leave(guest);
@@ -308,7 +309,7 @@ impl HostWorld {
         }
     }
 
-    /// Whoever still watches hears of all that has happened.
+    /// Requires every open watch to catch up. Sometimes first adds a watch of the entire history.
     fn settle_watches(&mut self) -> Verdict {
         if let Some(leader) =
             self.fleet.leader().filter(|_| !self.has_v3_users() && self.fleet.chance.per_mille(500))
@@ -331,7 +332,7 @@ impl HostWorld {
                 .map(|call| format!("the watch of call {call}"))
                 .or_else(poll)
         };
-        // The slowest reader takes 18 KB a second, and may want a past of large values three times.
+        // The slowest client reads 18 KB/s, and may request a history of large values three times.
         let deadline = self.fleet.now + nanos(PATIENCE);
         self.run_until(|world| world.fleet.now >= deadline || unaware(world).is_none())?;
         let Some(silent) = unaware(self) else { return Ok(()) };
@@ -339,9 +340,10 @@ impl HostWorld {
             .broken(&format!("{silent} lacks an event or a confirmation, and gets nothing")))
     }
 
-    /// Whether a member of the cluster runs, and keeps this connection.
+    /// Whether a running member of the cluster holds this connection open.
     pub(super) fn is_served(&self, wire: WireId) -> bool {
-        // One that was removed before its first entry came knows nobody who could tell it so.
+        // A member that was removed before it received its first entry has no peer to learn that from,
+        // so the other members' state is consulted.
         let is_removed = |member: &Machine| {
             let mut replicas = self.fleet.machines.iter().filter_map(Machine::replica);
             replicas.any(|replica| replica.membership().removed.contains(&member.identity.id))
@@ -354,7 +356,8 @@ impl HostWorld {
         members.any(|member| member.process.as_ref().is_some_and(|process| process.serves(wire)))
     }
 
-    /// Every guest leaves in its own way: nothing of it may stay behind on any member.
+    /// Disconnects all guests, and requires members to release their connections, requests and
+    /// watchers.
     fn send_guests_home(&mut self) -> Verdict {
         for guest in 0..self.guests.len() {
             match &self.guests[guest] {
@@ -390,7 +393,7 @@ impl HostWorld {
         })
     }
 
-    /// What keeps the running members from agreeing, if anything does.
+    /// Describes why the cluster has not settled yet. Empty if it has.
     fn unsettled(&self) -> String {
         let Some(leader) = self.fleet.leader() else { return "nobody leads".into() };
         let Some(replica) = self.fleet.machines[leader].replica() else {

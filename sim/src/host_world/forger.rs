@@ -1,6 +1,8 @@
-//! What a guest says that passes for a member: it knows what the peer port tells everybody, and
-//! would end the cluster's work if it were heard. Nobody may call it back, either: the world
-//! knows no such address.
+//! Forged peer traffic from a client that impersonates a member.
+//!
+//! The client knows only what the peer port reveals without authentication. Its message would break the
+//! cluster if a member accepted it. Members must not dial its advertised URL either, which does not
+//! exist in the simulation.
 
 use bytes::{Bytes, BytesMut};
 use quorra_core::identity::{Incarnation, MemberId};
@@ -15,8 +17,8 @@ use super::HostWorld;
 const STRANGER: MemberId = MemberId(0x1234);
 
 impl HostWorld {
-    /// A greeting in the name of a member or of a stranger, and an order behind it. None while the
-    /// member has no key to tell them from each other.
+    /// Builds a handshake with a member's ID or an unknown one, followed by a Raft message. Returns
+    /// `None` while the target has no cluster key with which to detect the forgery.
     pub(super) fn forge(&mut self, seat: usize) -> Option<Bytes> {
         let replica = self.fleet.machines[seat].replica()?;
         replica.state().cluster_key()?;

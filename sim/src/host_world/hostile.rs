@@ -1,7 +1,7 @@
-//! Guests that mean no good: garbage, halves of requests, one byte at a time, silence, and lies
-//! about who they are.
+//! Misbehaving clients: they send garbage, partial requests, one byte at a time or nothing, or they
+//! impersonate a peer.
 //!
-//! Nothing is asked of the answers but that members live on and serve the others.
+//! Their responses are not checked. Members only have to survive and keep serving other clients.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use quorra_net::host::Listener;
@@ -12,12 +12,12 @@ use crate::disturbances::Cause;
 use crate::wires::{Read, WireId, Written};
 use crate::world::World;
 
-/// One of them: what it still has to say, and how fast.
+/// A misbehaving client: the bytes that it still has to send, and whether it sends them one at a time.
 #[derive(Debug, Default)]
 pub(super) struct Hostile {
     line: Option<(WireId, Bytes)>,
     slow: bool,
-    /// It reads what it is answered.
+    /// Whether the client reads responses.
     listens: bool,
 }
 
@@ -31,7 +31,7 @@ const BEGINNINGS: [&[u8]; 7] = [
     b"",
 ];
 
-/// Something that begins like a protocol and goes on like anything.
+/// Generates bytes that start like valid HTTP and continue with garbage.
 fn script(chance: &mut Chance) -> Bytes {
     let mut bytes = BytesMut::from(BEGINNINGS[chance.index(BEGINNINGS.len())]);
     let repeats = chance.pick(&[0, 0, 1, 30]);
@@ -43,7 +43,7 @@ fn script(chance: &mut Chance) -> Bytes {
     }
     for _ in 0..chance.pick(&[0, 1, 10, 300]) {
         match chance.between(0, 3) {
-            // Frames of HTTP/2 and of peers are lengths first.
+            // Both HTTP/2 frames and peer frames start with a length.
             0 => bytes.put_slice(&[0, 0, 8, chance.between(0, 12) as u8, 5, 0, 0, 0, 1]),
             1 => bytes.put_u64(chance.bits()),
             2 => bytes.put_slice(b"X-Field: value\r\n"),
@@ -94,7 +94,7 @@ impl HostWorld {
         }
     }
 
-    /// Says some of it.
+    /// Sends the next part of the client's script, and discards any response that the client reads.
     fn spoil(&mut self, guest: usize) {
         let Guest::Hostile(hostile) = &mut self.guests[guest] else { return };
         let Some((wire, script)) = &mut hostile.line else { return };
@@ -115,7 +115,7 @@ impl HostWorld {
         }
     }
 
-    /// It goes, without a word or with one.
+    /// Ends the client's connection: silently, with a reset, or with an orderly close.
     pub(super) fn drop_hostile(&mut self, guest: usize) {
         let Some((wire, _)) = self.hostile(guest).line.take() else { return };
         match self.fleet.chance.between(0, 2) {

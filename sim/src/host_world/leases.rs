@@ -1,7 +1,7 @@
-//! What clients say about v3's leases over gRPC, and what they are told.
+//! Encodes v3 lease requests for gRPC, and decodes the responses.
 //!
-//! To keep one alive is a call with a stream of messages each way. A client that sends one and ends
-//! gets one answer and the end.
+//! `LeaseKeepAlive` is a bidirectional stream, but is used like a unary call: a client that sends one
+//! message and half-closes gets one response and the trailers.
 
 use bytes::Bytes;
 use prost::Message;
@@ -13,7 +13,7 @@ use quorra_net::proto;
 use crate::check::Violation;
 use crate::history::Outcome;
 
-/// The method and the message of a question about a lease, if it is one.
+/// The gRPC method and message of a lease request, or `None` for other requests.
 pub(super) fn question(request: &Request) -> Option<(&'static str, Vec<u8>)> {
     Some(match request {
         Request::LeaseGrant { lease, ttl } => {
@@ -35,12 +35,12 @@ pub(super) fn question(request: &Request) -> Option<(&'static str, Vec<u8>)> {
     })
 }
 
-/// What an answer to it says.
+/// Decodes the response to a lease request.
 ///
 /// # Errors
-/// When no member may answer so.
+/// If no correct member could send this response.
 pub(super) fn answer(request: &Request, message: Bytes) -> Result<Outcome, Violation> {
-    // The other answers have the first of its fields.
+    // The fields of the other lease responses are a prefix of this message's fields.
     let answer = proto::LeaseTimeToLiveResponse::decode(message);
     let answer = answer.map_err(|error| Violation(format!("{request:?}: {error}")))?;
     let lease = LeaseId(answer.id);
@@ -50,7 +50,7 @@ pub(super) fn answer(request: &Request, message: Bytes) -> Result<Outcome, Viola
             let (ttl, remaining) = (seconds(answer.ttl), answer.ttl);
             Response::Lease(Some(LeaseTime { lease, ttl, remaining }))
         }
-        // A lease that does not exist has no time; one that was kept alive has all of it.
+        // The TTL is zero for a missing lease, and the full granted TTL for a renewed one.
         Request::LeaseTime { renews: true, .. } => {
             let (ttl, remaining) = (seconds(answer.ttl), answer.ttl);
             Response::Lease((ttl > 0).then_some(LeaseTime { lease, ttl, remaining }))
@@ -64,7 +64,7 @@ pub(super) fn answer(request: &Request, message: Bytes) -> Result<Outcome, Viola
     Ok(Outcome::Answered(Default::default(), Box::new(response)))
 }
 
-/// What the store says against a request, if it is that.
+/// Decodes a lease error of the store, or returns `None` for other errors.
 pub(super) fn refusal(status: &str, text: &str) -> Option<Outcome> {
     let error = match (status, text) {
         ("5", "etcdserver: requested lease not found") => Error::LeaseNotFound,

@@ -13,7 +13,7 @@ use crate::http::protocol::{Exchanged, Talk};
 use crate::http::talk::{Call, Fields, Heard, Token, field, take_message};
 use crate::wires::{WireId, Wires};
 
-/// See the module.
+/// A client connection that splits response bodies into lines or gRPC messages.
 #[derive(Debug)]
 pub(super) struct Ear {
     pub(super) wire: WireId,
@@ -26,16 +26,16 @@ pub(super) struct Ear {
     heard: VecDeque<Told>,
 }
 
-/// What comes over it.
+/// What a client receives on an `Ear`.
 #[derive(Debug)]
 pub(super) enum Told {
-    /// An answer begins: its status, and its fields.
+    /// The status and header fields of a response.
     Head(u16, Fields),
-    /// A line of its body, or a gRPC message.
+    /// A line of the body, or a gRPC message.
     Line(Vec<u8>),
-    /// It is whole: its trailers, or else its header fields.
+    /// The response is complete. Holds its trailers, or its header fields if it has no trailers.
     End(Fields),
-    /// The connection has ended.
+    /// The connection has ended, or the stream was reset.
     Over,
 }
 
@@ -69,22 +69,22 @@ impl Ear {
         }
     }
 
-    /// The rest of this response is not wanted.
+    /// Cancels the call, and discards the buffered part of its response.
     pub(super) fn cancel(&mut self, token: Token) {
         self.talk.cancel(token);
         self.partial.clear();
         self.heard.clear();
     }
 
-    /// Asks something more; what it is told of it comes behind all that was asked before.
+    /// Queues a request behind those already sent.
     pub(super) fn ask(&mut self, token: Token, call: &Call) {
         self.talk.ask(token, call);
     }
 
-    /// What comes next, if it is there.
+    /// Returns the next part of a response, if one has arrived.
     ///
     /// # Errors
-    /// When no member may say so.
+    /// If the member violates the HTTP protocol.
     pub(super) fn next(
         &mut self,
         wires: &mut Wires,
@@ -136,7 +136,7 @@ impl Ear {
 }
 
 impl Guest {
-    /// What it listens with, if it does.
+    /// The guest's connection, if it has one of this type.
     fn ear(&mut self) -> Option<&mut Ear> {
         match self {
             Self::Watcher(watcher) => watcher.ear(),
@@ -148,7 +148,7 @@ impl Guest {
 }
 
 impl HostWorld {
-    /// A guest hears what has come.
+    /// Passes everything that has arrived to the guest's handler.
     pub(super) fn listen(&mut self, guest: usize) -> Verdict {
         while let Some(ear) = self.guests[guest].ear()
             && let Some(told) = ear.next(&mut self.fleet.wires, &mut self.fleet.trace.coverage)?
@@ -162,7 +162,7 @@ impl HostWorld {
         Ok(())
     }
 
-    /// A guest's connection ends in one of the ways there are.
+    /// Ends a guest's connection in a randomly chosen way, and returns its name for the trace.
     pub(super) fn disconnect(&mut self, wire: WireId) -> &'static str {
         let how = self.fleet.chance.pick(&["closes", "resets", "vanishes"]);
         match how {

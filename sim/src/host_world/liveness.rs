@@ -12,7 +12,7 @@ use crate::wires::WireId;
 
 /// The longest silence in a fast world, in nanoseconds.
 pub(super) const FAST_SILENCE: u64 = 2_000_000_000;
-/// The same in other worlds: longer than any fault, and than a member waits before it reports a timeout.
+/// The longest silence in other worlds. It exceeds any fault, and a member's request timeout.
 const SLOW_SILENCE: u64 = 30_000_000_000;
 
 impl HostWorld {

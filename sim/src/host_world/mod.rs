@@ -1,10 +1,10 @@
 //! The host workload: clients of every protocol on one cluster of the fleet.
 //!
-//! They are judged by the same models as those of the core world: parsed responses go into the same
-//! history, and the committed log gives their order.
+//! The core world's models check them: parsed responses go into the same kind of history, and the
+//! committed log gives their order.
 //!
-//! A run has the core world's parts: trouble, calm and progress, and at last a loss of power
-//! everywhere, after which everything acknowledged must still be there.
+//! A run has the core world's phases: fault injection, then recovery, in which the cluster must make
+//! progress, and finally a power loss on all members, which every acknowledged write must survive.
 
 mod administrator;
 mod client;
@@ -55,12 +55,12 @@ use watcher::Watcher;
 
 /// The history of the only cluster.
 const HISTORY: usize = 0;
-/// How often a condition is looked at.
+/// How often `run_until` evaluates its condition, in nanoseconds.
 const LOOK_INTERVAL: u64 = 1_000_000;
 
-/// Someone at the other end of a member's client listener.
+/// A simulated client.
 enum Guest {
-    /// Asks, and remembers what it was told.
+    /// Sends workload requests, and records their outcomes.
     Client(Client),
     /// Waits for v2 events.
     Watcher(Watcher),
@@ -68,9 +68,9 @@ enum Guest {
     V3Watcher(v3_watcher::Watcher),
     /// Uses v3's users, locks, elections or snapshots.
     Tenant(Tenant),
-    /// Means no good.
+    /// Sends malformed, partial or forged input.
     Hostile(Hostile),
-    /// Changes the members.
+    /// Changes the cluster's membership.
     Operator(Operator),
     /// Calls the RPCs of maintenance and diagnosis.
     Administrator(Administrator),
@@ -80,7 +80,7 @@ enum Guest {
 pub struct HostWorld {
     pub(crate) fleet: Fleet,
     guests: Vec<Guest>,
-    /// For each guest how often it was disturbed: what it planned before is void.
+    /// Each guest's timer generation. A timer from an earlier generation is ignored.
     epochs: Vec<u64>,
     workload: Workload,
     callers: Option<Callers>,
@@ -90,9 +90,10 @@ pub struct HostWorld {
     audit: Audit,
     watched: Vec<watcher::Record>,
     v3_watched: Vec<Watch>,
-    /// Others are being replaced while one member is away.
+    /// Set while one member is kept down and all others are being replaced.
     succession: Option<Succession>,
-    /// The processes of the healed cluster, to be weighed once nothing else shares their memory.
+    /// The processes of the healed cluster. Their memory use is measured once nothing else shares their
+    /// allocations.
     pub healed: Vec<Healed>,
     /// The record of the run, once that has ended.
     pub trace: Trace,
@@ -135,7 +136,7 @@ impl HostWorld {
                 }
                 _ => {}
             }
-            // With fixed members, this only makes the administrator's errands meet the check.
+            // If the membership is fixed, the strict check only affects the administrator's calls.
             let changes_members = [Fault::Membership, Fault::Succession].map(|it| swarm.draws(it));
             swarm.knobs.strict_reconfig_check |= seed % 2 == 1 && !changes_members.contains(&true);
             tenants = Tenants::of(seed, swarm);
@@ -145,7 +146,7 @@ impl HostWorld {
         let window = chance.pick(&[200, 3_000, 65_536, 1 << 20]);
         let mut guests = invite(&swarm, &mut chance);
         if let Some(Tenants::Users(_)) = tenants {
-            // Other guests have no token.
+            // Only tenants have v3 auth tokens, so the other clients must use v2.
             for guest in &mut guests {
                 if let Guest::Client(client) = guest {
                     client.dialect = Dialect::V2;
@@ -156,7 +157,7 @@ impl HostWorld {
         }
         guests.extend(tenants.iter().flat_map(|_| Tenant::all()).map(Guest::Tenant));
         if tenants.is_none() {
-            // It has no password.
+            // The administrator has no credentials, so it only runs in worlds without users.
             if callers.is_none() && chance.per_mille(600) && swarm.has(Part::Administrator) {
                 guests.push(Guest::Administrator(Administrator::draw(&mut chance)));
             }
@@ -202,23 +203,23 @@ impl HostWorld {
         self.update_tending();
     }
 
-    /// What the seed drew, for the reader of a trace.
+    /// The configuration drawn from the seed, for the reader of a trace.
     #[must_use]
     pub fn swarm(&self) -> &Swarm {
         &self.fleet.swarm
     }
 
-    /// Lives through the whole run.
+    /// Runs the simulation to its end.
     ///
     /// # Errors
-    /// At the first rule that breaks.
+    /// At the first violated rule.
     pub fn run(&mut self) -> Verdict {
         let verdict = self.live();
         std::mem::swap(&mut self.trace, &mut self.fleet.trace);
         verdict
     }
 
-    /// The same, but the trace stays with the fleet.
+    /// Like `run`, but leaves the trace in the fleet.
     pub(crate) fn live(&mut self) -> Verdict {
         self.fleet.begin_faults();
         for seat in 0..self.fleet.machines.len() {
@@ -264,8 +265,8 @@ impl fleet::Workload for HostWorld {
     }
 }
 
-/// Who comes: clients of each protocol, watchers, sometimes someone who means no good, and an
-/// operator where the members change.
+/// Draws the guests: workload clients, v2 watchers, sometimes misbehaving clients, and an operator if
+/// the world has membership changes.
 fn invite(swarm: &Swarm, chance: &mut Chance) -> Vec<Guest> {
     let mut guests = Vec::new();
     for _ in 0..swarm.clients {

@@ -1,10 +1,9 @@
-//! The operator: changes the members over HTTP, starts those that were added, and replaces those
-//! that lost their disk.
+//! The operator: changes the membership over HTTP, starts added members, and replaces members that lost
+//! their disk.
 //!
-//! A seat is a machine; its member may change. Whoever was removed, or lost its disk, never comes
-//! back: the machine is used again by a new member with a new id, which joins as with
-//! `--initial-cluster-state existing`: it is told its id and its cluster by the members that run,
-//! and nothing else.
+//! A seat is a machine, which can host different members over time. A member that was removed or lost
+//! its disk never returns. Its machine is reused by a new member with a new ID, which joins as with
+//! `--initial-cluster-state existing`: it learns only its ID and its cluster from the running members.
 
 use bytes::Bytes;
 use quorra_core::identity::MemberId;
@@ -20,24 +19,24 @@ use crate::member::Standing;
 use crate::wires::{Read, WireId, Written};
 use crate::world::{Planned, Step, World, disks};
 
-/// How often the operator looks after the machines.
+/// How often the operator checks the machines, in nanoseconds.
 const ROUND: u64 = 50_000_000;
-/// How long an answer is waited for: longer than a member waits for its cluster.
+/// The operator's timeout, in nanoseconds. It exceeds a member's own request timeout.
 const PATIENCE: u64 = 15_000_000_000;
 
-/// See the module.
+/// The state of the operator client.
 #[derive(Debug, Default)]
 pub(super) struct Operator {
     line: Option<Errand>,
-    /// Something goes wrong, or is changed, then.
+    /// When the next random membership change or disk loss is due.
     next: u64,
-    /// Removals that may or may not come about.
+    /// The number of removal requests whose outcome is unknown.
     doubts: usize,
     home: bool,
 }
 
 impl Operator {
-    /// Whether every removal that was asked for is known to have come about, or not to.
+    /// Whether no removal is in flight or has an unknown outcome.
     fn expects_no_removal(&self) -> bool {
         self.doubts == 0 && self.line.as_ref().is_none_or(|errand| !errand.removes)
     }
@@ -52,7 +51,7 @@ struct Errand {
     until: u64,
 }
 
-/// One change, as a request.
+/// A membership change, as an HTTP request.
 pub(super) struct Wish {
     method: &'static str,
     path: String,
@@ -101,7 +100,7 @@ impl HostWorld {
         }
     }
 
-    /// One round.
+    /// Handles the operator's timer: checks the machines, and sends the next request if one is due.
     pub(super) fn on_operator(&mut self, guest: usize) {
         self.tend_machines();
         let now = self.fleet.now;
@@ -118,15 +117,15 @@ impl HostWorld {
         self.wait(guest, now + ROUND);
     }
 
-    /// Goes for good.
+    /// Stops the operator from sending requests for the rest of the run.
     pub(super) fn send_operator_home(&mut self, guest: usize) {
         self.operator(guest).home = true;
         self.end_errand(guest, false);
     }
 
-    // --- Wishes.
+    // --- Choosing membership changes.
 
-    /// What to ask, and whom.
+    /// Chooses the next membership change, and the seat to send it to. May wipe a disk instead.
     fn wish(&mut self, guest: usize, due: bool) -> Option<(usize, Wish)> {
         let running = self.fleet.running();
         if running.is_empty() {
@@ -183,7 +182,7 @@ impl HostWorld {
         }
     }
 
-    /// What a member that lost its disk needs next.
+    /// The next step in replacing a member that lost its disk: remove it, then add its successor.
     fn replacement(&self) -> Option<Wish> {
         self.fleet.machines.iter().find_map(|member| match member.standing {
             Standing::Wiped => Some(Wish::remove(member.identity.id)),
@@ -194,8 +193,8 @@ impl HostWorld {
 
     // --- Machines.
 
-    /// Whether the cluster can spare nobody for now: somebody is away for long, or a disk is lost
-    /// or damaged.
+    /// Whether removing a member is unsafe now: one is kept down for a succession, or a disk is lost or
+    /// damaged.
     fn is_impaired(&self) -> bool {
         self.succession.is_some() || self.fleet.lacks_a_disk()
     }
@@ -212,7 +211,7 @@ impl HostWorld {
         self.fleet.machines.iter().any(|member| member.standing.leaves_a_gap())
     }
 
-    /// What the first running member says of whom this asks for.
+    /// Applies `ask` to each running member's view of the membership, and returns the first `Some`.
     fn shown<T>(&self, ask: impl Fn(&Membership) -> Option<T>) -> Option<T> {
         let running = self.fleet.running().into_iter();
         let mut replicas = running.filter_map(|seat| self.fleet.machines[seat].replica());
@@ -256,7 +255,7 @@ impl HostWorld {
         self.fleet.schedule(self.fleet.now + 1, Planned::Start(seat));
     }
 
-    /// The machine is free for a new member.
+    /// Wipes the machine's disk, and makes the machine available for a new member.
     fn retire(&mut self, seat: usize) {
         disks::empty(&mut self.fleet, seat);
         let member = &mut self.fleet.machines[seat];
@@ -271,7 +270,7 @@ impl HostWorld {
         }
     }
 
-    // --- Errands.
+    // --- Sending requests.
 
     fn send_errand(&mut self, guest: usize, seat: usize, wish: &Wish) {
         let wire = self.call_up(guest, seat, Listener::Client);
@@ -300,7 +299,7 @@ impl HostWorld {
                 let text = String::from_utf8_lossy(&answer);
                 text.find("etcdserver: ")
                     .inspect(|at| self.fleet.trace.coverage.error(&text[*at..]));
-                // An internal error may be that of a member that did not wait for the outcome.
+                // A 5xx status may be a timeout, after which the change can still commit.
                 let is_sure =
                     [&b"HTTP/1.1 2"[..], b"HTTP/1.1 4"].iter().any(|s| answer.starts_with(s));
                 self.end_errand(guest, is_sure);
@@ -323,9 +322,11 @@ mod tests {
     use super::*;
     use crate::disk::Crash;
 
-    /// Two voters were joined by a third, and one of the two lost its disk before the other had
-    /// heard of it. That one could not be elected without the lost vote, and the world, which had
-    /// counted three voters, blamed the members.
+    /// Suppose a third voter joins two others, and one of the two loses its disk before the other has
+    /// learned of the addition.
+    ///
+    /// The survivor cannot be elected without the lost vote. That is no bug in the members, so the
+    /// simulator must not inject this loss.
     #[test]
     fn no_disk_is_lost_before_every_voter_knows_who_votes() {
         let mut world = HostWorld::new(4, None, false);

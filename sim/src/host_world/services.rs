@@ -1,4 +1,4 @@
-//! What tenants say over gRPC, and what they make of the answers.
+//! Encodes the tenants' requests as gRPC calls, and decodes the responses.
 
 use bytes::Bytes;
 use prost::Message;
@@ -17,7 +17,7 @@ use crate::http::talk::Call;
 use crate::model::contest::Contender;
 use crate::tenants::{Ask, Told};
 
-/// How the texts of refusals end.
+/// The suffix of each error message, and the error that it stands for.
 const REFUSALS: [(&str, Error); 19] = [
     ("permission denied", Error::Auth(Refusal::NotPermitted)),
     ("user name is empty", Error::Auth(Refusal::Nameless)),
@@ -41,7 +41,8 @@ const REFUSALS: [(&str, Error); 19] = [
 ];
 const GONE: [&str; 3] =
     ["mutex: session is expired", "election: not leader", "election: no leader"];
-/// Parts of the texts of a member that cannot answer now. Codes do not tell: `Lock` loses them.
+/// Substrings of the errors of a member that cannot serve a request now. Status codes cannot be used
+/// instead, because the Lock service does not preserve them.
 const UNAVAILABLE: [&str; 15] = [
     "has not yet caught up",
     "has not found a leader yet",
@@ -162,10 +163,11 @@ fn read<M: proto::Declared + Default>(message: &[u8]) -> Result<M, Violation> {
     Form::Protobuf.read(message).map_err(Violation)
 }
 
-/// What one message of an answer tells, if anything. A snapshot's parts are added to `file`.
+/// Decodes one response message, or returns `None` if it carries no result. Snapshot chunks are
+/// appended to `file`.
 ///
 /// # Errors
-/// When no member may answer so.
+/// If no correct member could send this response.
 pub(super) fn told(
     ask: &Ask,
     message: &Bytes,
@@ -212,7 +214,7 @@ pub(super) fn told(
             let own = leader.filter(|it| it.key == who.key() && it.lease == who.lease);
             Told::At(own.ok_or_else(wrong)?.rev)
         }
-        // All three are a header alone.
+        // All three responses consist of only a header.
         Ask::Unlock(_) | Ask::Proclaim(..) | Ask::Resign(..) => {
             Told::At(revision(read::<proto::UnlockResponse>(message)?.header))
         }
@@ -223,10 +225,10 @@ pub(super) fn told(
     }))
 }
 
-/// What the text of an error tells, if anything.
+/// Decodes an error message. Returns `None` if the member was unavailable, so the outcome is unknown.
 ///
 /// # Errors
-/// When no member may say so.
+/// If no correct member could send this response.
 pub(super) fn refusal(text: &str) -> Result<Option<Told>, Violation> {
     match REFUSALS.iter().find(|(end, _)| text.ends_with(end)) {
         Some((_, error)) => Ok(Some(Told::Refused(*error))),

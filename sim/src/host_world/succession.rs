@@ -1,8 +1,8 @@
-//! Everybody is replaced while one member is away: when it comes back, it knows nobody.
+//! Succession: all other members are replaced while one is down, so it knows no peer when it returns.
 //!
-//! The operator adds a new member, then removes an old one, until none of those is left that the
-//! absent member has ever heard of. Their machines serve the new members, so that whoever it calls
-//! is somebody else. It must be let in all the same, and catch up.
+//! The operator alternately adds a new member and removes an old one, until none that the absent member
+//! knows is left. New members reuse the machines, so the old peer URLs lead to different member IDs.
+//! The returning member must still be accepted, and catch up.
 
 use quorra_core::identity::MemberId;
 use quorra_core::replica::Replica;
@@ -14,20 +14,20 @@ use crate::faults::Fault;
 use crate::fleet::machine::Machine;
 use crate::world::{Planned, World};
 
-/// A new member may be so many entries behind when it is counted on.
+/// The next change waits until no member, except the absent one, lags by more than this many entries.
 const LAG_MAX: u64 = 10;
 
-/// See the module.
+/// A succession in progress.
 #[derive(Debug)]
 pub(super) struct Succession {
     /// The seat of the absent member.
     away: usize,
-    /// Whom it knows.
+    /// The other members that the absent member knows.
     old: Vec<MemberId>,
 }
 
 impl HostWorld {
-    /// A member leaves for long, if the others can do without it and there is a machine to spare.
+    /// Stops a member and keeps it down, if the cluster tolerates that and a spare machine exists.
     pub(super) fn begin_succession(&mut self, away: usize) {
         let Some(replica) = self.fleet.machines[away].replica() else { return };
         let known = replica.membership().members.values();
@@ -42,7 +42,7 @@ impl HostWorld {
         }
     }
 
-    /// The next change, and whom to ask.
+    /// The leader's seat, and the next membership change to send to it.
     pub(super) fn succeed(&mut self) -> Option<(usize, Wish)> {
         let leader = self.fleet.leader()?;
         let replica = self.fleet.machines[leader].replica()?;
@@ -61,7 +61,7 @@ impl HostWorld {
         if !present.all(|(_, member)| all_work(member)) {
             return None;
         }
-        // With the absent member, as many as at the beginning: somebody new comes first.
+        // Add before removing, so that the cluster never falls below its original size.
         if members.len() > old.len() + 1 {
             return Some((leader, Wish::remove(next)));
         }
@@ -73,7 +73,7 @@ impl HostWorld {
         Some((leader, Wish::add(&spare.identity.peer_urls[0], false)))
     }
 
-    /// The absent member comes back.
+    /// Restarts the absent member.
     pub(super) fn end_succession(&mut self) {
         if let Some(Succession { away, .. }) = self.succession.take() {
             self.fleet.machines[away].held_down = false;

@@ -1,7 +1,8 @@
-//! A tenant's connection: one call at a time, to any member, given up at any moment.
+//! A tenant's connection: one call at a time, to a random member, which may be abandoned at any moment.
 //!
-//! Once the trouble is over a contender waits for as long as a member of the cluster serves him.
-//! Nobody keeps leases alive then, so a world in which he is never woken does not settle.
+//! After the fault phase, a `Lock` or `Campaign` call waits as long as a cluster member serves its
+//! connection. No lease is renewed then, so every such call must end, and a missed wakeup keeps the
+//! world from settling.
 
 use bytes::BytesMut;
 use quorra_core::raft::Index;
@@ -23,10 +24,10 @@ use crate::tenants::{Ask, Tenants, Told};
 use crate::wires::WireId;
 use crate::world::{Step, World};
 
-/// See the module.
+/// A tenant's connection and current call.
 #[derive(Debug, Default)]
 pub(super) struct Tenant {
-    /// Which of the [`Tenants`].
+    /// This tenant's number among the [`Tenants`].
     number: usize,
     line: Option<(WireId, Talk)>,
     seat: usize,
@@ -35,13 +36,13 @@ pub(super) struct Tenant {
     open: Option<Box<Open>>,
 }
 
-/// A call that is not over.
+/// A call in flight.
 #[derive(Debug)]
 struct Open {
     ask: Ask,
     token: Option<String>,
     asked: u64,
-    /// The start of the member that `first` was read from.
+    /// The incarnation of the member that `first` was read from.
     incarnation: u64,
     /// As in [`Observation`].
     first: Index,
@@ -49,7 +50,8 @@ struct Open {
     head: Fields,
     body: BytesMut,
     file: Vec<u8>,
-    /// None before its first message; then as of which revision a leader was told, or zero.
+    /// `None` before the first message. Then the revision of the latest election leader response, or
+    /// zero for other messages.
     heard: Option<i64>,
 }
 
@@ -71,12 +73,12 @@ impl HostWorld {
         }
     }
 
-    /// Whether v3's users may count: then only tenants speak v3.
+    /// Whether v3 authentication may get enabled in this world. If so, only tenants use the v3 API.
     pub(super) fn has_v3_users(&self) -> bool {
         matches!(self.tenants, Some(Tenants::Users(_)))
     }
 
-    /// He has thought enough, or waited enough.
+    /// Handles a tenant's timer: its pause is over, or its call has timed out.
     pub(super) fn on_tenant(&mut self, guest: usize) -> Verdict {
         if !self.fleet.troubled {
             match self.is_owed_an_answer(guest) {
@@ -130,7 +132,7 @@ impl HostWorld {
             .trace
             .record(self.fleet.now, &Step::Asked { seat, call: number, request: &(&ask, &token) });
         let member = &self.fleet.machines[seat];
-        // An entry that is still being worked off does not show yet.
+        // An entry that is only partly applied is not visible yet.
         let first = member.replica().map_or(0, |replica| {
             replica.status().applied_index.0.saturating_sub(replica.state().is_blocked().into())
         });
@@ -154,7 +156,7 @@ impl HostWorld {
         self.wait(guest, self.fleet.now + patience);
     }
 
-    /// Cancels what is left of his call.
+    /// Cancels the tenant's call if it is still open, and schedules the next one.
     fn end_call(&mut self, guest: usize) {
         let Tenant { line, call, open, .. } = self.tenant(guest);
         if let (Some(_), Some((_, talk))) = (open.take(), line) {
@@ -163,7 +165,7 @@ impl HostWorld {
         self.rest(guest, self.fleet.swarm.think_max);
     }
 
-    /// His connection ends in one of the ways there are.
+    /// Disconnects the tenant in a randomly chosen way.
     pub(super) fn drop_tenant(&mut self, guest: usize) {
         if let Some((wire, _)) = self.tenant(guest).line.take() {
             let how = self.disconnect(wire);
@@ -172,7 +174,7 @@ impl HostWorld {
         }
     }
 
-    /// Writes and reads what there is.
+    /// Writes pending output, and handles all available input.
     pub(super) fn on_tenant_wire(&mut self, guest: usize) -> Verdict {
         while let Guest::Tenant(Tenant { line: Some((wire, talk)), .. }) = &mut self.guests[guest] {
             match talk.exchange(*wire, &mut self.fleet.wires, &mut self.fleet.trace.coverage)? {
@@ -267,7 +269,7 @@ impl HostWorld {
     }
 }
 
-/// Under which name an answer is counted.
+/// The name of the trace counter for this response.
 fn kind(open: &Open, told: &Told) -> &'static str {
     match (&open.ask, told) {
         (Ask::Watch(_), Told::Refused(_)) if open.heard.is_some() => "watches cut",

@@ -1,4 +1,4 @@
-//! The v2 API's words from a client's side: questions as forms, answers read back from JSON.
+//! The client side of the v2 API: encodes requests as forms, and decodes JSON responses.
 
 mod auth;
 
@@ -60,8 +60,8 @@ impl Form {
     }
 }
 
-/// A question about keys, users or roles, or one that any HTTP client can ask; on whose behalf, is
-/// not said yet.
+/// Encodes a request for keys, users, roles or the member list; anything else becomes `GET /health`.
+/// The caller adds the credentials.
 pub(super) fn call(request: &Request) -> Call {
     let keys = |method, path: &Path, query: Form, body: Form| {
         let key = String::from_utf8_lossy(path.as_bytes()).into_owned();
@@ -132,10 +132,10 @@ fn change(write: &Write) -> (&'static str, &Path, Form, Form) {
     }
 }
 
-/// What an answer says to a request.
+/// Decodes the response to `request`.
 ///
 /// # Errors
-/// When no member may answer so.
+/// If no correct member could send this response.
 pub(super) fn outcome(
     request: &Request,
     status: u16,
@@ -199,20 +199,21 @@ fn kind(code: u64) -> Option<(ErrorKind, u16)> {
     })
 }
 
-/// One line of JSON.
+/// Parses one line of JSON.
 ///
 /// # Errors
-/// When it is none.
+/// If the body is not JSON, or does not end with a newline.
 pub(crate) fn parse(body: &[u8]) -> Result<Value, Violation> {
     let text = || String::from_utf8_lossy(body).into_owned();
     require(body.ends_with(b"\n"), || format!("{:?} is no line", text()))?;
     serde_json::from_slice(body).map_err(|error| Violation(format!("{error} in {:?}", text())))
 }
 
-/// An event as an answer or a watch shows it; the answer's head tells the rest.
+/// Decodes the event in a response body. The caller sets `index` and `created`, which come from the
+/// headers and the status.
 ///
 /// # Errors
-/// When it is none.
+/// If the value is not a valid event.
 pub(super) fn event(value: &Value) -> Result<Event, Violation> {
     let action = match value["action"].as_str() {
         Some("get") => Action::Get,

@@ -1,6 +1,6 @@
-//! The v3 API's words from a client's side: questions as protobuf or JSON, answers read back.
+//! The client side of the v3 API: encodes requests as protobuf or JSON, and decodes the responses.
 //!
-//! The messages are those that members declare, which a test of theirs holds to etcd's contract.
+//! It uses the server's own message types, which a separate test compares with etcd's definitions.
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
@@ -24,7 +24,7 @@ use crate::check::{Violation, require};
 use crate::history::Outcome;
 use crate::http::talk::{Call, Fields, field, take_message, with_prefix};
 
-/// A question over gRPC.
+/// Encodes a request as a gRPC call.
 pub(super) fn call(request: &Request) -> Call {
     let (method, message) = match request {
         Request::Read(Read::V3Range { range, serializable }) => {
@@ -57,7 +57,7 @@ pub(super) fn call(request: &Request) -> Call {
     grpc_call(format!("/etcdserverpb.{method}"), &message)
 }
 
-/// The same as a `RangeStream`, if it is a read that this RPC supports.
+/// Encodes a request as a `RangeStream` call, if it is a read that this RPC supports.
 pub(super) fn stream_call(request: &Request) -> Option<Call> {
     let Request::Read(Read::V3Range { range, serializable }) = request else { return None };
     let is_plain = range.order != SortOrder::Descend
@@ -67,7 +67,7 @@ pub(super) fn stream_call(request: &Request) -> Option<Call> {
     is_plain.then(|| grpc_call("/etcdserverpb.KV/RangeStream".into(), &message))
 }
 
-/// What the messages of a `RangeStream` say, and how many there are.
+/// Merges the messages of a `RangeStream` into one outcome, and also returns their number.
 pub(super) fn stream_outcome(
     request: &Request,
     mut body: BytesMut,
@@ -88,7 +88,7 @@ pub(super) fn stream_outcome(
     Ok((outcome(request, &merged, trailers)?, count))
 }
 
-/// A call that is one message.
+/// A gRPC call with a single request message.
 pub(super) fn grpc_call(target: String, message: &[u8]) -> Call {
     let (method, media, authorization) = ("POST", "application/grpc", None);
     Call { method, target, media, authorization, body: with_prefix(message) }
@@ -183,10 +183,10 @@ fn compare_request(compare: &Compare) -> proto::Compare {
     proto::Compare { result, target, key, target_union: Some(given), range_end }
 }
 
-/// What an answer over gRPC says to a request.
+/// Decodes the gRPC response to `request`.
 ///
 /// # Errors
-/// When no member may answer so.
+/// If no correct member could send this response.
 pub(super) fn outcome(
     request: &Request,
     body: &Bytes,
@@ -209,7 +209,7 @@ pub(super) fn outcome(
     answered(request, Form::Protobuf, &message)
 }
 
-/// How a message is written.
+/// The encoding of a message.
 #[derive(Clone, Copy)]
 pub(super) enum Form {
     Protobuf,
@@ -217,7 +217,7 @@ pub(super) enum Form {
 }
 
 impl Form {
-    /// Readers of JSON forgive much, so a text must also be the one way to write its message.
+    /// Decodes a message. The JSON parser is lenient, so JSON must also re-encode to the same bytes.
     pub(super) fn read<M: Declared + Default>(self, bytes: &[u8]) -> Result<M, String> {
         match self {
             Self::Protobuf => M::decode(bytes).map_err(|error| error.to_string()),
@@ -235,7 +235,7 @@ pub(super) fn text(message: &dyn Declared) -> BytesMut {
     out
 }
 
-/// What a message of the service `KV` says to a request.
+/// Decodes a response message of the `KV` service.
 pub(super) fn answered(
     request: &Request,
     form: Form,
@@ -261,7 +261,7 @@ pub(super) fn answered(
     Ok(Outcome::Answered(Default::default(), Box::new(Response::V3(Ok(answer)))))
 }
 
-/// Why a member refused, from a status and a text.
+/// Converts a gRPC status code and error message into an outcome.
 pub(super) fn refusal(status: &str, text: &str) -> Result<Outcome, Violation> {
     if let Some(outcome) = leases::refusal(status, text) {
         return Ok(outcome);
@@ -338,7 +338,7 @@ fn txn_answer(txn: &Txn, answer: TxnResponse) -> Answer {
     Answer::Txn { revision, succeeded: answer.succeeded, answers: answers.collect() }
 }
 
-/// A question over the JSON gateway, if it is one of those that are asked there.
+/// Encodes a request for the JSON gateway, or returns `None` if the workload does not send it there.
 pub(super) fn gateway_call(request: &Request) -> Option<Call> {
     let (path, body) = match request {
         Request::Read(Read::V3Range { range, serializable }) => {
@@ -358,10 +358,10 @@ pub(super) fn gateway_call(request: &Request) -> Option<Call> {
     Some(Call { method, target, media, authorization, body: body.freeze() })
 }
 
-/// What an answer of the JSON gateway says to a request.
+/// Decodes the JSON gateway's response to `request`.
 ///
 /// # Errors
-/// When no member may answer so.
+/// If no correct member could send this response.
 pub(super) fn gateway_outcome(
     request: &Request,
     status: u16,
@@ -373,7 +373,7 @@ pub(super) fn gateway_outcome(
     }
 }
 
-/// An error of the gateway: by itself, or behind the answers of a stream.
+/// Decodes a gateway error, which is either the whole body or the last line of a stream.
 pub(super) fn gateway_refusal(body: &[u8]) -> Result<Outcome, Violation> {
     let value: Value = serde_json::from_slice(body)
         .map_err(|error| Violation(format!("{error} in {:?}", String::from_utf8_lossy(body))))?;

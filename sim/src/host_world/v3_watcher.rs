@@ -30,7 +30,7 @@ use crate::model::v3::Change;
 use crate::trace::Trace;
 use crate::world::Step;
 
-/// How many worlds of 1,000 have such clients.
+/// The share of worlds that have v3 watchers, per mille.
 const WORLDS: u64 = 600;
 const PATH: &str = "/etcdserverpb.Watch/Watch";
 
@@ -54,9 +54,9 @@ struct Stream {
     /// How many valid watches the member has refused.
     refusals: usize,
     watches: Vec<Open>,
-    /// The places of the watches that are not confirmed yet. None is a request that must be refused.
+    /// Indices into `watches` of unconfirmed create requests. `None` is a request that must be refused.
     creating: VecDeque<Option<usize>>,
-    /// The place of each watch by its ID.
+    /// The index into `watches` for each watch ID.
     places: BTreeMap<i64, usize>,
     /// A time at which the stream was silent, and the revision that its member showed then.
     silent_at: Option<(u64, i64)>,
@@ -66,7 +66,7 @@ struct Stream {
 #[derive(Debug, Default)]
 pub(super) struct Watcher {
     stream: Option<Box<Stream>>,
-    /// Where it goes on.
+    /// The watches to create on the next connection.
     resume: Vec<Watch>,
 }
 
@@ -75,7 +75,7 @@ impl Watcher {
         self.stream.as_mut().map(|stream| &mut stream.ear)
     }
 
-    /// Those of a seed; none in many worlds.
+    /// Draws the v3 watchers for a seed. Many seeds get none.
     pub(super) fn all_of(seed: u64) -> Vec<Self> {
         let mut chance = Chance::new(seed ^ 0x7761_7463_6865_7233);
         let count = if chance.per_mille(WORLDS) { chance.between(1, 3) } else { 0 };
@@ -118,7 +118,8 @@ impl HostWorld {
         self.listen(guest)
     }
 
-    /// In a fast world, a stream that stays silent has nothing to deliver.
+    /// Records prolonged silence for the checker: in a fast world, a silent stream must already have
+    /// delivered all its events.
     fn note_silence(&self, stream: &mut Stream) {
         let since = stream.silent_at.filter(|(time, _)| *time > stream.ear.heard_at);
         let shown =
@@ -220,7 +221,7 @@ impl HostWorld {
         self.v3_watcher(guest).stream = Some(Box::new(stream));
     }
 
-    /// One more client comes, and wants all that ever happened: more than one response holds.
+    /// Adds a client that watches the entire uncompacted history, which can take several responses.
     pub(super) fn watch_whole_past(&mut self, seat: usize) {
         self.guests.push(Guest::V3Watcher(Watcher::default()));
         self.epochs.push(0);
@@ -304,7 +305,7 @@ impl HostWorld {
         Ok(())
     }
 
-    /// The client's connection is over; what it got is kept, and says where it goes on.
+    /// Ends the client's connection, keeps its watches for the final check, and notes where to resume.
     pub(super) fn end_v3_watches(&mut self, guest: usize, leaves: bool) {
         let Some(stream) = self.v3_watcher(guest).stream.take() else { return };
         match leaves {
@@ -375,7 +376,7 @@ impl Open {
 }
 
 impl Stream {
-    /// None if it is the gateway's report of an error.
+    /// Decodes a message. Returns `None` for an error from the JSON gateway.
     fn read(&self, message: &[u8]) -> Result<Option<WatchResponse>, Violation> {
         if self.is_grpc {
             return Form::Protobuf.read(message).map(Some).map_err(Violation);

@@ -1,8 +1,8 @@
-//! Clients that wait for v2 events: long polls one after another, and streams.
+//! Clients that watch v2 keys, with consecutive long polls or with streams.
 //!
-//! What each of them heard is kept, and compared with the events that the committed log makes:
-//! in order, none twice, and none missing between the first index waited for and the last heard.
-//! Nobody hears of a change that he had no right to read at any time since.
+//! The received events are compared with those that the committed log produces: they must be in order,
+//! without duplicates, and without gaps from the wait index to the last one received. A client may only
+//! receive an event if it had read permission at the event's index or later.
 
 use quorra_core::replica::{Read, Request};
 use quorra_core::store::v2::auth::{Access, Caller, Claim};
@@ -17,18 +17,18 @@ use crate::fleet::step::Traffic;
 use crate::http::talk::{Call, field};
 use crate::model::auth::Model;
 
-/// What one wait heard.
+/// One watch request and everything that it received.
 #[derive(Clone, Debug)]
 pub(super) struct Record {
     pub(super) watch: Watch,
-    /// On whose behalf, in worlds with users.
+    /// The caller, in worlds with v2 users.
     claim: Option<Claim>,
-    /// The store's index when it began.
+    /// The store's index when the watch was registered.
     registered: Option<u64>,
     heard: Vec<Event>,
-    /// It was told that its index is too old, at this index.
+    /// The store's index in the `EventIndexCleared` error, if the watch got one.
     cleared: Option<u64>,
-    /// It was told that its reader may not read there, by rules of some index between these.
+    /// If permission was denied: the range of store indices within which the member decided that.
     refused: Option<(u64, u64)>,
 }
 
@@ -37,16 +37,16 @@ struct Line {
     ear: Ear,
     status: u16,
     seat: usize,
-    /// Which start of the member ran when it was last asked, and at which index.
+    /// The member's incarnation and v2 index when the latest request was sent.
     asked_at: Option<(u64, u64)>,
     record: Record,
 }
 
-/// A client that waits.
+/// A client that watches v2 keys.
 #[derive(Debug, Default)]
 pub(super) struct Watcher {
     line: Option<Box<Line>>,
-    /// Where it goes on after what it heard last.
+    /// The watch that resumes after the last received event.
     resume: Option<Watch>,
     asked: u64,
 }
@@ -99,7 +99,7 @@ impl HostWorld {
             1 => (format!("/dir{directory}/file01"), false),
             _ => (format!("/dir{directory}"), self.fleet.chance.per_mille(800)),
         };
-        // Often at the edge of the history that members keep.
+        // Prefer a wait index near the oldest event that members still keep.
         let newest = self.fleet.machines.iter().map(|member| member.told.1).max().unwrap_or(0);
         let edge = (newest + self.fleet.chance.between(0, 4))
             .saturating_sub(self.fleet.swarm.knobs.v2_history_events as u64);
@@ -109,7 +109,7 @@ impl HostWorld {
         Watch { path: Path::clean(path.as_bytes()), recursive, stream, wait_index }
     }
 
-    /// Which start of a watcher's member runs, and at which v2 index.
+    /// The current incarnation and v2 index of the member that the watcher is connected to.
     fn watched_member(&mut self, guest: usize) -> Option<(u64, u64)> {
         let seat = self.watcher(guest).line.as_ref()?.seat;
         let member = &self.fleet.machines[seat];
@@ -187,7 +187,7 @@ impl HostWorld {
         Ok(())
     }
 
-    /// The watcher's connection is over; where it goes on depends on what it heard.
+    /// Ends the watcher's connection, keeps its record for the final check, and notes where to resume.
     pub(super) fn end_watch(&mut self, guest: usize, leaves: bool) {
         let Some(line) = self.watcher(guest).line.take() else { return };
         match leaves {
@@ -199,7 +199,7 @@ impl HostWorld {
         self.watched.push(line.record);
     }
 
-    /// A long poll of a member that runs, which was not answered although something has happened.
+    /// Finds a long poll that is still open on a running member although a matching event has occurred.
     pub(super) fn unanswered_poll(&self, events: &[Event]) -> Option<&Watch> {
         let watchers = self.guests.iter().filter_map(|guest| match guest {
             Guest::Watcher(Watcher { line: Some(line), .. }) => Some(line),
@@ -216,8 +216,10 @@ impl Record {
         Self { watch, claim, registered, heard: Vec::new(), cleared, refused: None }
     }
 
-    /// Whether its reader could read there at this index, or later. Who began while no rules
-    /// counted was not asked for a password: he may hear what guests may.
+    /// Whether the caller could read the watched path at `index` or later.
+    ///
+    /// A watch that began while authentication was disabled never had its password checked, so it may
+    /// also receive what the guest role may read.
     fn may_read_since(&self, index: u64, rules: &[(u64, Model)]) -> bool {
         let place = |index| rules.partition_point(|(since, _)| *since <= index).saturating_sub(1);
         let began = self.registered.and_then(|index| rules.get(place(index)));
@@ -230,8 +232,10 @@ impl Record {
         })
     }
 
-    /// Whether it is a long poll that should have heard something by now. (A stream that was told of
-    /// the past falls silent, and so does whoever loses his rights.)
+    /// Whether this is a long poll that should have received an event by now.
+    ///
+    /// Streams and watches in worlds with users are exempt: a stream goes silent after an event from
+    /// the history, and so does a watch whose user loses permission.
     fn is_unanswered(&self, events: &[Event]) -> bool {
         let waits = !self.watch.stream && self.heard.is_empty() && self.claim.is_none();
         let Some(registered) = self.registered.filter(|_| waits && self.cleared.is_none()) else {
@@ -241,7 +245,7 @@ impl Record {
         events.iter().any(|event| event.index >= next && self.surely_hears(event))
     }
 
-    /// The first index that was not heard yet.
+    /// The wait index to resume from, if there is one.
     fn next_index(&self) -> Option<u64> {
         if self.cleared.is_some() {
             return None;
@@ -250,11 +254,12 @@ impl Record {
         last.or(self.watch.wait_index).or_else(|| self.registered.map(|index| index + 1))
     }
 
-    /// Compares what was heard with all events that ever happened, in order. Members keep the
-    /// events of the last `window` indices for those who ask later.
+    /// Compares the received events with `events`, the complete ordered history. Members keep the last
+    /// `window` events for watches with a wait index.
     ///
     /// # Errors
-    /// When something is wrong, doubled, out of order, or missing.
+    /// If an event is wrong, duplicated, out of order or missing, or if `EventIndexCleared` was wrongly
+    /// returned or withheld.
     pub(super) fn check(&self, events: &[Event], window: u64) -> Verdict {
         let Some(registered) = self.registered else { return Ok(()) };
         let told = self.cleared.unwrap_or(registered);
@@ -293,8 +298,10 @@ impl Record {
         Ok(())
     }
 
-    /// A hidden key is heard of in the history only, and the end of a directory above only by
-    /// watchers whose own key was there (as in etcd).
+    /// Whether the watch must receive this event.
+    ///
+    /// As in etcd, two kinds are not guaranteed: hidden keys are only delivered from the history, and
+    /// the removal of an ancestor directory only if the watched key existed.
     fn surely_hears(&self, event: &Event) -> bool {
         let (path, own) = (&event.node.path, &self.watch.path);
         let shown = below(path, own).is_some_and(|rest| {
@@ -303,14 +310,15 @@ impl Record {
         path == own || self.watch.recursive && shown
     }
 
-    /// etcd tells a stream of the end of its own key twice.
+    /// etcd sends a stream the deletion or expiry of the watched key twice.
     fn hears_twice(&self, event: &Event) -> bool {
         let ends =
             matches!(event.action, Action::Delete | Action::CompareAndDelete | Action::Expire);
         self.watch.stream && ends && event.node.path == self.watch.path
     }
 
-    /// Its own key, one below it if that was asked for, or the end of a directory above it.
+    /// Whether the watch may receive this event: it is for the watched key, for a descendant if the
+    /// watch is recursive, or removes an ancestor directory.
     fn may_hear(&self, event: &Event) -> bool {
         let (path, own) = (&event.node.path, &self.watch.path);
         let ends = matches!(event.action, Action::Delete | Action::Expire);
@@ -320,7 +328,7 @@ impl Record {
     }
 }
 
-/// What of a path is below another.
+/// The part of `path` relative to `ancestor`, if it lies below it.
 fn below<'a>(path: &'a Path, ancestor: &Path) -> Option<&'a [u8]> {
     if ancestor.is_root() {
         return path.as_bytes().strip_prefix(b"/");
@@ -328,19 +336,19 @@ fn below<'a>(path: &'a Path, ancestor: &Path) -> Option<&'a [u8]> {
     path.as_bytes().strip_prefix(ancestor.as_bytes())?.strip_prefix(b"/")
 }
 
-/// Judges everything that watchers heard.
+/// Checks the events that all v2 watches received.
 ///
 /// # Errors
-/// At the first that was told wrongly.
+/// At the first watch with a wrong result.
 pub(super) fn check(records: &[Record], events: &[Event], window: u64) -> Result<(), Violation> {
     records.iter().try_for_each(|record| record.check(events, window))
 }
 
-/// Judges whether everybody might hear what he heard: by the rules of its index, or by later ones,
-/// since an event may be told late.
+/// Checks v2 watches against the permissions. Those at an event's index or any later one may allow it,
+/// because delivery can be delayed.
 ///
 /// # Errors
-/// At the first that was told to somebody who had no right to it.
+/// If a caller received an event without permission, or was denied despite having permission.
 pub(super) fn check_rights(records: &[Record], rules: &[(u64, Model)]) -> Verdict {
     for record in records {
         let (claim, path) = (record.claim.as_ref(), record.watch.path.as_bytes());
@@ -427,8 +435,8 @@ mod tests {
         assert!(check_rights(&refused((3, 4)), &rules).is_err(), "everybody could read it then");
     }
 
-    /// Bob watched before rules counted, and heard what guests may read. The check held him to
-    /// his own rights, although nobody had asked him who he is.
+    /// Bob's watch begins before authentication is enabled, so he is never authenticated. The check
+    /// must allow what the guest role may read, even if his own roles do not.
     #[test]
     fn who_began_before_rules_counted_hears_what_guests_may() {
         let hash = Some(PasswordHash("x".to_owned()));

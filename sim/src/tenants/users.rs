@@ -1,7 +1,7 @@
-//! v3's users, who work on a few keys and leases while `root` changes what they may do.
+//! Tenants that act as v3 users: they use a few keys and leases while `root` changes their permissions.
 //!
-//! They keep a token until it is refused, and now and then ask without one. No password is set twice,
-//! for a simulated hash has no salt.
+//! They keep a token until it is refused, and occasionally send a request without one. No password is
+//! set twice, because simulated hashes have no salt.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,33 +17,34 @@ use quorra_core::store::v3::{
 use super::{Ask, Tenants, Told, hash};
 use crate::chance::Chance;
 
-/// Who each tenant is: one administers, one takes snapshots, four work, and two watch.
+/// Each tenant's user name. One tenant administers, one takes snapshots, four read and write, two
+/// watch.
 const NAMES: [&str; Tenants::COUNT] = [ROOT, ROOT, "ann", "bob", "ann", "bob", "ann", "bob"];
 const USERS: [&str; 2] = ["ann", "bob"];
 const ROLES: [&str; 2] = ["red", "blue"];
-/// In order; nothing lies between `c` and the next one.
+/// Sorted. No key can lie between `c` and `c\0`.
 const KEYS: [&str; 6] = ["a", "b", "c", "c\0", "d", "e"];
-/// What is granted: intervals that touch, overlap, and leave a gap of one key.
+/// The key ranges to grant. They are adjacent, overlap, or leave a gap of one key.
 const GRANTED: [(&str, &str); 7] =
     [("a", "c"), ("c\0", "\0"), ("c", ""), ("b", "d"), ("d", "\0"), ("a", ""), ("c", "e")];
 
 #[derive(Debug, Default)]
 struct Tenant {
-    /// What he asks as `root`, each until it is answered, before anything else.
+    /// Changes that the tenant makes as `root` before anything else. Each is retried until answered.
     plan: VecDeque<Change>,
     tokens: BTreeMap<&'static str, String>,
     must_log_in: bool,
 }
 
-/// See the module.
+/// The state of all tenants in a world with v3 users.
 #[derive(Debug)]
 pub(crate) struct Users {
     pub(super) have_signed_tokens: bool,
     chance: Chance,
     tenants: Box<[Tenant; Tenants::COUNT]>,
-    /// Those that may be a user's: the last that is known to be set, and all that were tried since.
+    /// Each user's possible passwords: the last one confirmed, and all attempted since.
     passwords: BTreeMap<String, Vec<String>>,
-    /// The newest revision that anybody was told.
+    /// The highest revision in any response so far.
     revision: i64,
 }
 
@@ -118,7 +119,7 @@ impl Users {
                 if let (Some(user), Told::Done) = (change.user(), told) {
                     self.passwords.insert(user.into(), vec![password.clone()]);
                 }
-                // What was removed comes back, or soon nobody could do anything.
+                // Recreate deleted users and roles, or soon every request would be denied.
                 match (change, told) {
                     (Change::DeleteUser(user), Told::Done) => {
                         plan.extend([add_user(user), grant_role(user, self.chance.pick(&ROLES))]);
@@ -186,7 +187,7 @@ impl Users {
         })
     }
 
-    /// With transactions so many levels deep at most.
+    /// Draws an operation whose transactions nest at most `depth` levels deep.
     fn op(&mut self, depth: u32) -> Op {
         let previous = self.chance.per_mille(300);
         match self.chance.between(0, if depth == 0 { 6 } else { 9 }) {

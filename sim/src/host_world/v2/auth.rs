@@ -1,4 +1,4 @@
-//! The words of `/v2/auth` from a client's side: changes as JSON, and what came of them.
+//! The client side of `/v2/auth`: encodes changes as JSON, and decodes the responses.
 
 use quorra_core::replica::{Failure, Password, Response};
 use quorra_core::store::v2::auth::{Access, Change, ChangeError, Changed, Permissions};
@@ -9,7 +9,7 @@ use crate::check::Violation;
 use crate::history::Outcome;
 use crate::http::talk::Call;
 
-/// A change of users and roles.
+/// Encodes a change to users, roles or the authentication switch.
 pub(super) fn call(change: &Change, password: Option<&Password>) -> Call {
     let (method, path, body) = match change {
         Change::CreateUser { name, roles, .. } => ("PUT", user(name), json!({ "roles": roles })),
@@ -50,7 +50,7 @@ fn lists(permissions: &Permissions) -> Value {
     json!({ "kv": { "read": permissions.read, "write": permissions.write } })
 }
 
-/// The body that puts a user names it, and its password if there is one.
+/// Adds the name, and the password if there is one, to a body that creates or updates a user.
 fn named(change: &Change, password: Option<&Password>, mut body: Value) -> Value {
     if let Change::CreateUser { name, .. }
     | Change::PutUser { name, .. }
@@ -64,16 +64,16 @@ fn named(change: &Change, password: Option<&Password>, mut body: Value) -> Value
     body
 }
 
-/// What an answer says to a change.
+/// Decodes the response to a change.
 ///
 /// # Errors
-/// When no member may answer so.
+/// If no correct member could send this response.
 pub(super) fn outcome(status: u16, body: &[u8]) -> Result<Outcome, Violation> {
     let answered =
         |result| Outcome::Answered(Default::default(), Box::new(Response::V2Auth(result)));
     match status {
         500 => Ok(Outcome::Refused(Failure::Timeout)),
-        // The same timeout, on a member that has not caught up once.
+        // A member that has never caught up reports a timeout as 503.
         503 if String::from_utf8_lossy(body).contains("has not yet caught up") => {
             Ok(Outcome::Refused(Failure::Timeout))
         }
@@ -106,7 +106,7 @@ fn answer(status: u16, body: &[u8]) -> Result<Changed, Violation> {
     Ok(Changed::Role(Permissions { read: list(&lists["read"]), write: list(&lists["write"]) }))
 }
 
-/// etcd tells why only in its own words.
+/// Identifies the error by its message, because etcd's `/v2/auth` has no error codes.
 fn refusal(status: u16, message: &str) -> Option<ChangeError> {
     if (status, message) == (401, "Insufficient credentials") {
         return Some(ChangeError::NotPermitted);
