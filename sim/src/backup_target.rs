@@ -39,19 +39,19 @@ enum Verb {
 
 pub(crate) struct Target {
     pub(crate) objects: BTreeMap<String, Object>,
-    /// So many requests in 1,000 are throttled, and as many lose their response.
+    /// How many requests in 1,000 are throttled. Responses are lost at the same rate.
     pub(crate) failure_rate: u64,
-    /// It rejects a write after which it would hold more bytes, even an empty one.
+    /// The target rejects any write, even an empty one, after which it would hold more bytes than this.
     pub(crate) quota: Option<usize>,
-    /// A floor was rejected for that, so deletions may look like losses until one is stored.
+    /// The quota has rejected a floor marker, so deletions may look like data loss until one is stored.
     pub(crate) lacks_floor: bool,
-    /// For so many nanoseconds, an object can be neither deleted nor replaced.
+    /// For this many nanoseconds after its creation, an object can be neither deleted nor replaced.
     pub(crate) protection: u64,
-    /// The same for this object, whatever its age.
+    /// An object that can be neither deleted nor replaced, whatever its age.
     pub(crate) held: Option<String>,
     /// Uploads of full backups fail, as if they took too long.
     pub(crate) rejects_fulls: bool,
-    /// Until then it denies one kind of request, or all of them.
+    /// When the current outage ends, and which kind of request it denies. `None` denies all kinds.
     outage: (u64, Option<Verb>),
     chance: Chance,
 }
@@ -84,7 +84,8 @@ impl Target {
         self.catalog().fulls(series).any(|full| self.objects[&full.to_string()].key == Some(key))
     }
 
-    /// It is `excess` bytes over its quota, and refuses to delete the first piece of this series.
+    /// Puts the target `excess` bytes over its quota, and protects the first piece of `series` from
+    /// deletion.
     pub(crate) fn fill(&mut self, series: Series, excess: usize) {
         self.held = self.catalog().pieces_of(series).first().map(Piece::to_string);
         self.quota = Some(self.bytes() - excess);
@@ -123,7 +124,7 @@ pub(crate) struct Pending {
 }
 
 impl Pending {
-    /// The checkpoint is opened at once, as a file that stays readable when it is removed.
+    /// Reads the checkpoint at once, to model an open file that stays readable after it is removed.
     pub(crate) fn new(task: Task, disk: &Disk) -> Self {
         let read = |file| disk.read(DiskRead { file, offset: 0, length: u32::MAX.into() }).ok();
         Self { checkpoint: task.checkpoint().and_then(read), task }

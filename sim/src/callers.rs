@@ -1,8 +1,8 @@
-//! Who asks: users and guests of the v2 store, and administrators who change what they may do.
+//! The v2 auth workload: users and guests of the v2 store, and administrators who change permissions.
 //!
-//! In some worlds clients speak for users. The first of them set up users, a role and the switch;
-//! from then on everything changes under everybody's feet: a write may be under way while its
-//! writer is revoked.
+//! In some worlds, clients send requests as users. The first requests create users and a role, and enable
+//! authentication. After that, permissions keep changing, so a user can lose a permission while one of that
+//! user's writes is in flight.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -20,10 +20,10 @@ const PATTERNS: [&str; 5] = ["/*", "/dir1/*", "/dir2*", "/dir3/file01", "/dir1"]
 /// How many worlds of 1,000 have users.
 const WORLDS: u64 = 250;
 
-/// Who is no user, or cannot prove to be one: nothing is permitted to it.
+/// Stands for an unknown user or invalid credentials. This caller has no permissions.
 const NOBODY: &str = "nobody";
 
-/// The callers of a world.
+/// Chooses the v2 user of each request, and generates changes to users and roles.
 #[derive(Debug)]
 pub struct Callers {
     chance: Chance,
@@ -31,7 +31,7 @@ pub struct Callers {
 }
 
 impl Callers {
-    /// Those of a seed; none in most worlds.
+    /// The callers for this seed. `None` for most seeds, which do not use v2 auth.
     #[must_use]
     pub fn of(seed: u64) -> Option<Self> {
         let mut chance = Chance::new(seed ^ 0x6361_6c6c_6572_7321);
@@ -39,7 +39,7 @@ impl Callers {
         present.then_some(Self { chance, changes: 0 })
     }
 
-    /// The same request, perhaps on somebody's behalf; now and then a change of users instead.
+    /// Returns the request, possibly with a caller attached, or sometimes a v2 auth change instead.
     pub fn speak(&mut self, request: Request) -> Request {
         if self.changes < 8 || self.chance.per_mille(100) {
             return self.administer();
@@ -55,15 +55,15 @@ impl Callers {
         }
     }
 
-    /// The same over HTTP, where a claim shows what the request shows. Everybody has one password
-    /// for life, so that it is known who was refused for it.
+    /// Like `speak`, but for HTTP, where the claim's flags follow from the request. A user's password never
+    /// changes, so it is known which requests carry a wrong one.
     pub fn speak_over_http(&mut self, request: Request) -> Request {
         let spoken = self.speak(request);
         let caller = spoken.claim().map_or(Caller::Guest, |claim| claim.caller.clone());
         over_http(caller, spoken.asked().clone())
     }
 
-    /// The field `Authorization` of a request over HTTP; none for guests.
+    /// The `Authorization` header for a request, or `None` for a guest.
     pub fn authorization(&mut self, request: &Request) -> Option<String> {
         let Caller::User(name) = &request.claim()?.caller else { return None };
         let name = String::from_utf8_lossy(name);
@@ -77,7 +77,7 @@ impl Callers {
         })
     }
 
-    /// Who watches, and his field `Authorization`: root, mostly, who may hear everything.
+    /// Picks the user and `Authorization` header for a watch. Half are root, who may read every key.
     pub fn reader(&mut self) -> (Caller, String) {
         let name = self.chance.pick(&["root", "root", "ann", "bob"]);
         (Caller::User(Bytes::from(name)), basic(name, &password_of(name)))
@@ -166,13 +166,13 @@ impl Callers {
     }
 }
 
-/// The user that may do everything, over HTTP.
+/// The `Authorization` header of the root user.
 #[must_use]
 pub fn root_authorization() -> String {
     basic("root", &password_of("root"))
 }
 
-/// A request over HTTP of the user that may do everything.
+/// The request as the root user would send it over HTTP.
 #[must_use]
 pub fn as_root(request: Request) -> Request {
     over_http(Caller::User(Bytes::from_static(b"root")), request)
@@ -186,7 +186,7 @@ fn password_of(name: &str) -> String {
     format!("secret of {name}")
 }
 
-/// A request as it can be said over HTTP. Only keys, users and roles ask who it is.
+/// Converts a request to a form that HTTP can express. Only key and auth requests get a caller.
 fn over_http(caller: Caller, request: Request) -> Request {
     let (request, slash, recursive) = match request {
         Request::Read(Read::V2Get { ref get, .. }) => {
@@ -205,7 +205,8 @@ fn over_http(caller: Caller, request: Request) -> Request {
     Request::OnBehalf { claim, request: Box::new(request) }
 }
 
-/// A change as JSON says it: only users have passwords, and updating a role by nothing creates it.
+/// Converts a change to a form that v2's JSON can express: only users have passwords, and an empty role
+/// update creates the role.
 fn said(change: Change, with_password: bool) -> Request {
     let is_nothing = |it: &Option<Permissions>| it.as_ref().is_none_or(Permissions::is_empty);
     let user = match &change {

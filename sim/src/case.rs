@@ -14,7 +14,7 @@ pub struct Case {
     pub faults: Option<BTreeSet<Fault>>,
     /// Only these parts of the world exist.
     pub parts: Option<BTreeSet<Part>>,
-    /// How many members found the cluster.
+    /// The number of initial members.
     pub voters: Option<u64>,
     /// How many clients there are.
     pub clients: Option<u64>,

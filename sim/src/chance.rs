@@ -1,10 +1,10 @@
-//! Chance with the questions that a world asks of it.
+//! Seeded randomness, with helpers for the choices that the simulator makes.
 
 use std::time::Duration;
 
 use quorra_core::random::Random;
 
-/// The shortest and the longest time that something goes wrong.
+/// The shortest duration of a temporary fault. `LONG` is the longest.
 pub const SHORT: Duration = Duration::from_millis(5);
 const LONG: Duration = Duration::from_secs(3);
 
@@ -58,7 +58,7 @@ impl Chance {
         Duration::from_nanos(self.between(nanos(low), nanos(high)))
     }
 
-    /// How long something goes wrong.
+    /// A random duration for a temporary fault.
     pub fn spell(&mut self) -> Duration {
         self.time(SHORT, LONG)
     }
@@ -72,7 +72,7 @@ impl Chance {
     }
 }
 
-/// A duration as the simulator counts it.
+/// A duration in nanoseconds, the simulator's unit of time.
 #[must_use]
 pub fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).expect("virtual time fits 64 bits")

@@ -15,12 +15,12 @@ const SECOND: i64 = 1_000_000_000;
 const HOUR: i64 = 3_600 * SECOND;
 const YEAR: i64 = 8_766 * HOUR;
 
-/// What a member takes for the time.
+/// A member's monotonic clock and wall clock.
 #[derive(Clone, Debug)]
 pub(crate) struct Clock {
-    /// In thousandths of true time.
+    /// The clock's rate, in thousandths of true time.
     speed: u64,
-    /// What is known of it.
+    /// The rate that the checkers assume. It differs from `speed` only after `hasty`.
     known_speed: u64,
     /// How far the wall clock was off when its pace changed last, in nanoseconds.
     offset: i64,
@@ -29,10 +29,10 @@ pub(crate) struct Clock {
     since: u64,
 }
 
-/// How a wall clock goes while the monotonic one goes forward.
+/// How a wall clock moves while the monotonic clock advances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pace {
-    /// Forward as well.
+    /// It advances at the same rate.
     Steady,
     /// It stands still.
     Frozen,
@@ -45,7 +45,7 @@ impl Clock {
         Self { speed, known_speed: speed, offset: 0, pace: Pace::Steady, since: 0 }
     }
 
-    /// The same, twice as fast as anybody knows.
+    /// The same clock, running twice as fast as the checkers assume. This is a planted bug.
     pub(crate) fn hasty(self) -> Self {
         Self { speed: 2 * self.speed, ..self }
     }
@@ -76,7 +76,7 @@ impl Clock {
         self.read(time).wall != Self::new(1_000).read(time).wall
     }
 
-    /// From now on the wall clock goes like this.
+    /// Changes the wall clock's pace from `time` on, without a jump.
     pub(crate) fn set_pace(&mut self, time: u64, pace: Pace) {
         let local = self.local(time);
         (self.offset, self.since, self.pace) = (self.offset(local), local, pace);
@@ -105,28 +105,29 @@ impl Clock {
         }
     }
 
-    /// Somebody sets the wall clock right.
+    /// Removes the wall clock's offset, and restores its normal pace.
     pub(crate) fn correct(&mut self) {
         (self.offset, self.pace) = (0, Pace::Steady);
     }
 
-    /// When the member's clock will have reached a point.
+    /// The true time at which the member's monotonic clock reaches `point`.
     pub(crate) fn time_of(&self, point: Instant) -> u64 {
         point.0.min(u64::MAX / 2_000).saturating_mul(1_000).div_ceil(self.speed)
     }
 }
 
-/// How far wall clocks were off.
+/// The range of wall-clock errors during a run.
 #[derive(Debug, Default)]
 pub(crate) struct Skew {
     low: i64,
     high: i64,
-    /// When a leader found nobody who could tell it the time, and read its wall clock.
+    /// The times at which a leader fell back to its wall clock, because no member knew the cluster's time.
     forgotten: Vec<u64>,
 }
 
 impl Skew {
-    /// Between two calls, the clock ran at its own speed.
+    /// Records the clock's current error. The error changes linearly between calls, so no extreme is
+    /// missed.
     pub(crate) fn note(&mut self, clock: &Clock, time: u64) {
         let true_wall = EPOCH + i64::try_from(time).expect("virtual time is short");
         let error = clock.read(time).wall.0 - true_wall;
@@ -140,7 +141,7 @@ impl Skew {
         self.note(clock, time);
     }
 
-    /// A fault befalls a clock. Whether somebody has to set it right later.
+    /// Injects a clock fault. Returns whether the caller must correct the clock later.
     pub(crate) fn harm(
         &mut self,
         clock: &mut Clock,
@@ -156,12 +157,12 @@ impl Skew {
         goes_wrong
     }
 
-    /// A leader asks its wall clock for the time.
+    /// Records that a leader has fallen back to its wall clock.
     pub(crate) fn counts(&mut self, time: u64) {
         self.forgotten.push(time);
     }
 
-    /// What lifetimes are judged by, and the clocks of all members.
+    /// The timing bounds with which TTLs are checked, given the clocks of all members.
     pub(crate) fn times<'a>(
         &'a self,
         applied_at: &'a BTreeMap<Index, u64>,

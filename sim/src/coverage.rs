@@ -99,7 +99,7 @@ rare! {
     LongRangeStream,
 }
 
-/// An operation that takes a while, and must meet each [`Hazard`] in some run.
+/// A long-running operation, which must coincide with each [`Hazard`] in some run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Activity {
     Import,
@@ -133,17 +133,17 @@ impl Hazard {
 /// One row of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Item {
-    /// By its gRPC path.
+    /// An RPC, by its gRPC path.
     Rpc(&'static str),
-    /// Of a request: the message and the field, or an enum and its value.
+    /// A request message and one of its fields, or an enum and one of its values.
     Field(&'static str, &'static str),
-    /// Of the v3 API, by its text.
+    /// An error of the v3 API, by its text.
     Error(&'static str),
-    /// Of the v2 API, by its code.
+    /// An error of the v2 API, by its code.
     V2Error(u64),
-    /// It has hit a member.
+    /// A fault that has hit a member.
     Fault(Fault),
-    /// See there.
+    /// A rare event that has happened.
     Rare(Rare),
 }
 
@@ -206,7 +206,7 @@ impl Coverage {
         self.options.extend(pairs.map(|pair| (pair, 1)));
     }
 
-    /// Takes over what the rules have counted in this run.
+    /// Collects how often each rule was judged and excused in this run.
     pub(crate) fn count_rules(&mut self) {
         self.rules.extend(Rule::take_tallies().map(|(rule, it)| (format!("{rule:?}"), it)));
     }
@@ -219,7 +219,7 @@ impl Coverage {
         }
     }
 
-    /// Returns none where the message is malformed.
+    /// Marks the fields of an encoded message as reached. Returns `None` if the message is malformed.
     fn fields(&mut self, descriptor: &'static Descriptor, mut message: &[u8]) -> Option<()> {
         while !message.is_empty() {
             let (number, wire_type) = decode_key(&mut message).ok()?;
@@ -255,7 +255,7 @@ impl Coverage {
         }
     }
 
-    /// Takes over what a part of this run has reached.
+    /// Moves the items that one part of this run has reached into `self`.
     pub(crate) fn absorb(&mut self, part: &mut Self) {
         std::mem::take(&mut part.runs).into_keys().for_each(|item| self.reach(item));
     }
@@ -326,7 +326,8 @@ impl Coverage {
         gaps
     }
 
-    /// Returns how many activities and hazards have not met. Some options exclude each other.
+    /// Lists pairs of an activity and a hazard, and returns how many never coincided. Pairs of request
+    /// options are listed too, but are never gaps, because some options exclude each other.
     fn list_pairs(&self, lines: &mut Vec<String>) -> usize {
         for activity in Activity::ALL {
             for hazard in Hazard::ALL {
@@ -398,7 +399,7 @@ fn accepted() -> impl Iterator<Item = [&'static str; 3]> {
 
 fn reason(world: World, item: Item) -> Option<&'static str> {
     let (world, item) = (world.name(), item.to_string());
-    // What the whole fleet does not reach, its host workload does not either.
+    // A gap that is accepted for the whole fleet is also accepted for its host workload.
     let applies = |known| known == world || (known, world) == ("fleet", "host");
     accepted().find(|[known, name, _]| applies(*known) && *name == item).map(|[.., reason]| reason)
 }

@@ -1,23 +1,23 @@
-//! A member's disk: what has been written, what has been synced, and what a crash makes of it.
+//! A member's simulated disk: what has been written, what has been synced, and what survives a crash.
 //!
-//! Each file is what the platter holds plus the writes that are only in the page cache. A sync
-//! moves the latter to the former; a killed process loses neither; a power cut keeps, of each
-//! sector of 512 bytes, some prefix of the writes that touched it since the last sync, each sector
-//! on its own. That covers lost writes in any subset, torn writes, and tails of zeros.
+//! Each file consists of its durable content (the "platter") and the writes that are only in the page
+//! cache. A sync makes those writes durable. Killing the process loses neither. A power cut keeps, for each
+//! 512-byte sector independently, some prefix of the writes that touched it since the last sync. That
+//! covers any subset of lost writes, torn writes, and tails of zeros.
 //!
-//! A sync that fails does what it does on Linux: see `file`.
+//! A failed sync behaves as on Linux: see `file`.
 //!
-//! A directory is written like a file: names that were given or taken since its last sync may or
-//! may not survive a power cut. The driver syncs it behind every rename and every removal, and
-//! before it lists it, so one name at a time is in doubt.
+//! Directory entries that were added or removed since the directory's last sync may or may not survive a
+//! power cut. The driver syncs a directory after every rename and removal, and before listing it, so only
+//! one entry at a time is in doubt.
 //!
-//! The two lanes work as the real ones: the log lane gathers what came while it synced, the bulk
-//! lane takes one batch at a time. A batch takes effect when it finishes; a crash before that
-//! leaves a prefix of its operations behind, the last of them perhaps half done.
+//! The two lanes work like the real ones: the log lane groups all batches that arrived during its last
+//! sync, and the bulk lane takes one batch at a time. A batch takes effect when it finishes. An earlier
+//! crash leaves a prefix of its operations, the last of which may be incomplete.
 //!
 //! # Invariants
-//! - An answer `Durable` is given only when every operation it covers is on the platter.
-//! - A file is listed only under its published name; a rename is durable when it is answered.
+//! - `Durable` is reported only when every operation that it covers is on the platter.
+//! - A file is listed only under its published name. A rename is durable when its completion is reported.
 
 pub(crate) mod directory;
 mod file;
@@ -53,14 +53,14 @@ pub struct Condition {
     pub failing: bool,
     /// Nothing can be read.
     pub unreadable: bool,
-    /// The next write to a checkpoint never arrives, or elsewhere, and nobody says so.
+    /// The next write to a checkpoint is silently lost or misdirected.
     pub forgetful: bool,
-    /// The next start ends in the middle of what recovery writes.
+    /// The next start crashes partway through the writes of its recovery.
     pub interrupts: bool,
 }
 
 impl Condition {
-    /// A disk that is well.
+    /// A healthy disk.
     #[must_use]
     pub fn good(latency: (Duration, Duration)) -> Self {
         Self {
@@ -83,21 +83,21 @@ pub enum Crash {
     Power,
 }
 
-/// What a lane says of its oldest unanswered work.
+/// The result of the work that a lane has just finished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Completion {
     /// The newest ticket that is durable, or the one that failed.
     pub ticket: u64,
-    /// Whether it is durable.
+    /// Why the work failed, or `None` if it is durable.
     pub failure: Option<Failure>,
 }
 
 /// [`DiskFailure`], hashable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Failure {
-    /// See there.
+    /// The disk has no free space.
     Full,
-    /// See there.
+    /// A write or a sync failed with an I/O error.
     Io,
 }
 
@@ -122,7 +122,8 @@ struct Queue {
 struct Slot {
     published: Option<Image>,
     temporary: Option<Image>,
-    /// What has the published name on the platter, while the directory is not synced.
+    /// What the published name referred to at the last directory sync, if that has changed since. A power
+    /// cut may revert to it.
     named_before: Option<Option<Image>>,
 }
 
@@ -131,7 +132,7 @@ impl Slot {
         self.published.as_mut().or(self.temporary.as_mut())
     }
 
-    /// Another file, or none, gets the name; the directory is not synced yet.
+    /// Points the published name at another file, or removes it, without syncing the directory.
     fn rename(&mut self, published: Option<Image>) {
         let before = std::mem::replace(&mut self.published, published);
         self.named_before.get_or_insert(before);
@@ -143,7 +144,8 @@ impl Slot {
 pub struct Disk {
     /// How it behaves at present.
     pub condition: Condition,
-    /// Whether a start was counted. The count is a file of the driver's, and durable when written.
+    /// Whether a member has started on this disk. Models the driver's start counter, which is durable at
+    /// once.
     pub has_run: bool,
     /// Whether the member runs with a continuous backup, so that its starts read the whole WAL.
     pub(crate) is_backed_up: bool,
@@ -153,9 +155,9 @@ pub struct Disk {
     pub(crate) record_files: BTreeMap<RecordFile, Bytes>,
     /// The directory that `--join-history` has just moved aside.
     pub(crate) moved_aside: Option<Box<Self>>,
-    /// It strikes after so many more writes.
+    /// A fault, and the number of further writes after which it strikes.
     pub(crate) planned_fault: Option<(usize, WriteFault)>,
-    /// That fault has cut the power. Nothing is written until the machine has crashed.
+    /// The planned fault has cut the power. Nothing is written until the machine has crashed.
     pub(crate) has_lost_power: bool,
     log: Queue,
     bulk: Queue,
@@ -172,7 +174,7 @@ pub struct Disk {
     /// Files were set aside, and the member has not fetched its data yet.
     pub(crate) is_repairing: bool,
     set_aside: set_aside::SetAside,
-    /// So many starts end in the middle of what a self-repair writes.
+    /// How many more starts crash partway through the writes of a self-repair.
     pub(crate) repair_crashes: u64,
     /// See [`Self::take_struck`].
     struck: Vec<Fault>,
@@ -225,8 +227,7 @@ impl Disk {
         self.queue(lane).waiting.push_back((ticket, ops));
     }
 
-    /// If the lane is idle and has work, takes some up: after the returned time it is to be
-    /// finished.
+    /// Starts queued work if the lane is idle. The caller must call `finish` after the returned time.
     pub fn begin(&mut self, lane: Lane) -> Option<Duration> {
         let queue = self.queue(lane);
         if !queue.running.is_empty() || queue.waiting.is_empty() {
@@ -246,7 +247,7 @@ impl Disk {
         queue.running.iter().flat_map(|(_, operations)| operations)
     }
 
-    /// The running work is over.
+    /// Performs and syncs the lane's running batches, and returns the result.
     pub fn finish(&mut self, lane: Lane) -> Completion {
         let batches = std::mem::take(&mut self.queue(lane).running);
         let (first, newest) = match (batches.first(), batches.last()) {
@@ -283,7 +284,7 @@ impl Disk {
         }
     }
 
-    /// Carries out one operation, up to a sync of what it wrote: that file is returned.
+    /// Performs one operation. Returns the file that still needs a sync, if any.
     fn perform(&mut self, op: DiskOp) -> Option<File> {
         match self.forget(op) {
             DiskOp::Create(file) => {
@@ -302,7 +303,7 @@ impl Disk {
         }
     }
 
-    /// Carries out a rename or a removal, up to the sync of the directory.
+    /// Performs a rename or a removal, without syncing the directory.
     fn change_name(&mut self, op: &DiskOp) {
         match op {
             DiskOp::Publish(file) => {
@@ -326,7 +327,7 @@ impl Disk {
         }
     }
 
-    /// Every name in the file's directory is what it will be after a power cut.
+    /// Makes every entry of the file's directory durable.
     fn sync_directory(&mut self, file: File) {
         // Each kind of file has a directory of its own.
         let directory = std::mem::discriminant::<File>;
@@ -353,7 +354,7 @@ impl Disk {
         }
     }
 
-    /// Something is not written, or the sync behind it fails.
+    /// Simulates an I/O error: only a prefix of the operations is performed, and the sync fails.
     fn fail(&mut self, batches: &[Batch]) {
         self.has_failed = true;
         self.leave_behind(batches);
@@ -362,13 +363,13 @@ impl Disk {
         }
     }
 
-    /// Carries out a prefix of the operations, and syncs nothing that they do not.
+    /// Performs a random prefix of the operations, without the final sync.
     fn leave_behind(&mut self, batches: &[Batch]) {
         let ops: Vec<&DiskOp> = batches.iter().flat_map(|(_, ops)| ops).collect();
         let done = self.chance.index(ops.len() + 1);
         for (position, op) in ops[..done].iter().enumerate() {
             if !self.can_perform(op) {
-                // The rest of a batch may rely on it, and is left out.
+                // Later operations may depend on this one, so they are skipped too.
                 return;
             }
             let renames =
@@ -381,7 +382,7 @@ impl Disk {
         }
     }
 
-    /// The process ended: what it had handed over is lost or half done.
+    /// Simulates a crash: queued batches are lost, and running ones are partly performed.
     pub fn crash(&mut self, how: Crash) {
         let how = if std::mem::take(&mut self.has_lost_power) { Crash::Power } else { how };
         for lane in [Lane::Log, Lane::Bulk] {
@@ -409,7 +410,7 @@ impl Disk {
         }
     }
 
-    /// A lie: takes back what was written there, durable or not.
+    /// Zeroes this range even if it was durable, as a disk that lies about syncs would.
     pub fn take_back(&mut self, read: DiskRead) {
         let image = self.files.get_mut(&read.file).and_then(Slot::current);
         if let Some(image) = image {
@@ -418,19 +419,19 @@ impl Disk {
         }
     }
 
-    /// What each segment of the log takes, prepared space included.
+    /// The size of each WAL segment, including preallocated space.
     fn segments(&self) -> impl Iterator<Item = u64> {
         let segments = self.files.iter().filter(|(file, _)| matches!(file, File::Segment(_)));
         segments.filter_map(|(_, slot)| slot.published.as_ref()).map(Image::length)
     }
 
-    /// What the log takes.
+    /// The total size of the WAL.
     #[must_use]
     pub fn log_bytes(&self) -> u64 {
         self.segments().sum()
     }
 
-    /// What its largest segment takes.
+    /// The size of the largest WAL segment.
     #[must_use]
     pub fn largest_segment(&self) -> u64 {
         self.segments().max().unwrap_or(0)
@@ -458,7 +459,7 @@ impl Disk {
         indexes.max().unwrap_or(0)
     }
 
-    /// The longest payload of a checkpoint's chunk. Its length stands in front, and a checksum.
+    /// The longest payload of any checkpoint chunk. Each payload follows its length and a checksum.
     #[must_use]
     pub fn longest_chunk(&self) -> u64 {
         let mut longest = 0;
@@ -474,8 +475,8 @@ impl Disk {
         longest
     }
 
-    /// What a starting process finds. It syncs every file and the directories first: only what a
-    /// sync had failed for can be lost later.
+    /// Lists the files for a starting process. All files and directories are synced first, so only data
+    /// whose earlier sync failed can still be lost.
     pub fn open(&mut self) -> Vec<Found> {
         self.collect_outvoted();
         let mut found = Vec::new();
@@ -496,7 +497,7 @@ impl Disk {
         self.most_found
     }
 
-    /// What a starting process writes, and syncs. False if that fails, or is interrupted.
+    /// Performs and syncs the writes of a starting process. Returns false if that fails or is interrupted.
     pub fn write_at_start(&mut self, mut ops: Vec<DiskOp>) -> bool {
         if let Some(before) = self.count_writes(ops.len()) {
             let rest = ops.split_off(before);

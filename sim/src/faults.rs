@@ -1,8 +1,8 @@
-//! What a seed draws: the cluster, its knobs, and which faults strike how often.
+//! What a seed draws: the cluster, its settings, and which faults strike how often.
 //!
-//! A swarm: each seed takes its own subset of faults at its own rates, because a world with every
-//! fault at once rarely gets far enough to meet the rare ones. Some seeds draw no fault at all;
-//! there the cluster must stay perfectly quiet.
+//! This is swarm testing: each seed takes its own subset of faults at its own rates, because a world with
+//! every fault at once rarely makes enough progress to reach rare states. Some seeds draw no fault at all,
+//! and their clusters must stay stable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,10 +13,10 @@ use quorra_core::replica::AutoCompaction;
 use crate::chance::Chance;
 use crate::network::Weather;
 
-/// What can befall a cluster. All of them together are ordered, so that drawing is repeatable.
+/// A kind of fault. The kinds are ordered, so that drawing them is deterministic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Fault {
-    /// Members are kept apart for a while.
+    /// The network is partitioned for a while.
     Partition,
     /// One direction of a link becomes slow for a while.
     SlowLink,
@@ -26,7 +26,7 @@ pub enum Fault {
     Kill,
     /// One or all machines lose power, and start again later.
     PowerCut,
-    /// A process stands still for a while.
+    /// A process is suspended for a while.
     Pause,
     /// A member's wall clock jumps by seconds.
     ClockJump,
@@ -38,29 +38,29 @@ pub enum Fault {
     FullDisk,
     /// A sync fails.
     FailedSync,
-    /// Nothing can be read for a while.
+    /// Disk reads fail for a while.
     FailedReads,
     /// All members are replaced, one by one, while one of them is away.
     Succession,
-    /// A disk has changed what it holds, or never held: a bit, or what was written elsewhere.
+    /// Silent disk corruption: a flipped bit, or a lost or misdirected write.
     BitRot,
     /// A member is added, promoted or removed.
     Membership,
-    /// Leadership is handed over.
+    /// Leadership is transferred.
     Transfer,
-    /// Whoever has just won an election may be killed before it is through with its first words:
-    /// what it began to replicate is left on a few members.
+    /// A newly elected leader may be killed while it sends its first messages, so that its entries reach
+    /// only some members.
     Regicide,
-    /// A leader's entry is left with a minority, then brought to a majority by a later leader that
-    /// is silenced right there (Raft paper, figure 8).
+    /// A leader's entry reaches only a minority. A later leader replicates it to a quorum, and is cut off
+    /// at that moment (Raft paper, figure 8).
     Figure8,
     /// A member is started on an older copy of its directory, see `rollback`.
     RolledBackDirectory,
     /// A member is started on an empty directory, under its old id.
     EmptiedDirectory,
-    /// A member ends, and its next start does so in the middle of what recovery writes.
+    /// A member crashes, and crashes again partway through the writes of its recovery.
     RecoveryCrash,
-    /// A bit flips, and the next starts end at any step of the self-repair.
+    /// A bit flips, and the next starts crash at random steps of the self-repair.
     RepairCrash,
     /// A member that runs an old version is stopped, and started with the current one.
     Upgrade,
@@ -163,7 +163,8 @@ impl Part {
     ];
 }
 
-/// Faults that are drawn aside, and only where others strike as well.
+/// Faults that affect a member's start. They are drawn from a separate random stream, and only in worlds
+/// that have other faults.
 const FAULTS_OF_STARTS: [Fault; 4] =
     [Fault::RolledBackDirectory, Fault::EmptiedDirectory, Fault::RecoveryCrash, Fault::RepairCrash];
 
@@ -189,24 +190,24 @@ pub const FAULTS: [Fault; 18] = [
     Fault::Succession,
 ];
 
-/// Sizes that change nothing but where work is cut.
+/// The members' settings. Most are sizes that only change how work is split up.
 #[derive(Clone, Debug)]
 pub struct Knobs {
     /// The base of the election timeout.
     pub election_timeout: Duration,
-    /// How often a leader proves itself.
+    /// How often a leader sends heartbeats.
     pub heartbeat_interval: Duration,
-    /// Whether candidates ask before they disturb.
+    /// Whether Raft's `PreVote` phase is enabled.
     pub pre_vote: bool,
-    /// A log segment.
+    /// The size of a WAL segment.
     pub segment_bytes: u64,
-    /// The log behind a checkpoint that makes the next one start.
+    /// How many bytes of log since the last checkpoint trigger the next one.
     pub checkpoint_log_bytes: u64,
-    /// Entries kept behind a checkpoint: members with even and with odd ids may differ.
+    /// How many entries are retained before a checkpoint's index, by members with even and with odd IDs.
     pub entries_kept: [u64; 2],
-    /// The parts in which a snapshot travels, and what fills a chunk of a checkpoint.
+    /// The size of the parts of a snapshot transfer. It also determines the size of checkpoint chunks.
     pub snapshot_part_bytes: usize,
-    /// Past events that v2 watches may begin in.
+    /// How many past events are retained for v2 watches.
     pub v2_history_events: usize,
     /// Keys in one slice of long work.
     pub slice_keys: usize,
@@ -218,9 +219,9 @@ pub struct Knobs {
     pub append_bytes_target: usize,
     /// The in-memory tail of the log.
     pub tail_bytes_max: usize,
-    /// Proposals are refused above this.
+    /// Proposals are rejected when the uncommitted entries exceed this size.
     pub uncommitted_bytes_max: usize,
-    /// How often leaders log what leases have left, if they do.
+    /// How often a leader writes the remaining TTLs of leases to the log, if at all.
     pub lease_checkpoint_interval: Option<Duration>,
     /// `--quota-backend-bytes`
     pub quota_bytes: Option<u64>,
@@ -258,7 +259,7 @@ impl Knobs {
         }
     }
 
-    /// Entries that this member keeps behind a checkpoint.
+    /// How many entries this member retains before a checkpoint's index.
     #[must_use]
     pub fn entries_kept(&self, member: MemberId) -> u64 {
         self.entries_kept[usize::from(member.0 % 2 == 1)]
@@ -270,7 +271,7 @@ impl Knobs {
 pub struct Swarm {
     /// Members of the first configuration.
     pub voters: usize,
-    /// Seats for members that may be added.
+    /// The number of spare seats (machines) for members that may be added.
     pub spares: usize,
     /// Clients, each with one operation at a time.
     pub clients: usize,
@@ -278,11 +279,11 @@ pub struct Swarm {
     pub think_max: Duration,
     /// How many keys the clients share.
     pub keys: u64,
-    /// See there.
+    /// The members' settings.
     pub knobs: Knobs,
-    /// See there.
+    /// The network's delay, loss, duplication and bandwidth.
     pub weather: Weather,
-    /// How long a disk takes while it is well.
+    /// The lowest and highest latency of a healthy disk.
     pub disk_latency: (Duration, Duration),
     /// How fast members' clocks run, in thousandths of true speed, at the extremes.
     pub clock_speed: (u64, u64),
@@ -292,17 +293,18 @@ pub struct Swarm {
     pub outage_factor: u32,
     /// How long faults strike.
     pub trouble: Duration,
-    /// Claims in 1,000 that are checked against the platter.
+    /// How many claims (messages that must wait for the disk) in 1,000 are checked against durable data.
     pub claims_checked: u64,
-    /// Keys of a client's range are often many.
+    /// Whether most requests for a range cover many keys instead of one.
     pub large_ranges: bool,
-    /// Values in 1,000 that are as large as members take them; if any, some directories are deep.
+    /// How many values in 1,000 are near the request limit. If nonzero, some v2 paths are also deeply
+    /// nested.
     pub large_values: u64,
     /// What the world has, if its seed draws it.
     pub parts: BTreeSet<Part>,
 }
 
-/// What a narrow connection carries in a second.
+/// The bandwidth of a slow connection, in bytes per second.
 const NARROW: u64 = 50_000;
 
 const fn ms(count: u64) -> Duration {
@@ -322,14 +324,14 @@ impl Swarm {
         let spares = if moves_members { chance.pick(&[1, 2, 3]) } else { 0 };
         let mut knobs = draw_knobs(chance);
         let timeout = knobs.election_timeout;
-        // Drawn aside: all else is as it was before there was this.
+        // A separate random stream, so that these draws do not change the seed's other choices.
         let mut aside = chance.clone().fork();
-        // Snapshots must still arrive in time, part by part.
+        // With small snapshot parts, a snapshot of large values would not arrive in time.
         let takes_large_values = knobs.snapshot_part_bytes >= 10_000;
         let is_narrow = calm && takes_large_values && aside.per_mille(700);
-        // Of two members one goes: then every word between them counts.
+        // Favor two voters: when one of them is removed, every message between them matters.
         let voters = if moves_members && aside.per_mille(300) { 2 } else { voters };
-        // Whoever leads next may still have what the last leader has forgotten.
+        // The next leader may then still have entries that the previous leader has discarded.
         if aside.per_mille(300) {
             knobs.entries_kept[1] = 1_000;
         }
@@ -447,7 +449,8 @@ impl Swarm {
         self.is_calm() && self.weather.bytes_per_second.is_none() && self.disk_latency.1 <= ms(2)
     }
 
-    /// Whether nothing but the first start can make anyone campaign.
+    /// Whether faults, message loss, clock drift and long delays are all absent, so that no election is
+    /// expected after the first.
     #[must_use]
     pub fn is_calm(&self) -> bool {
         self.faults.is_empty()
@@ -494,7 +497,7 @@ fn draw_knobs(chance: &mut Chance) -> Knobs {
     }
 }
 
-/// Nothing is lost or late; but it may be that large values take longer than an election timeout.
+/// A fast network without loss. If `is_narrow`, a large value can take longer than an election timeout.
 fn fair(is_narrow: bool) -> Weather {
     let (delay, bytes_per_second) = ((ms(0), ms(5)), is_narrow.then_some(NARROW));
     Weather { delay, loss: 0, duplicates: 0, reorders: false, bytes_per_second }

@@ -1,4 +1,4 @@
-//! Who looks at the past: clients that read it as it was, and now and then have some of it forgotten.
+//! The history workload: clients that read older revisions, and sometimes compact.
 
 use quorra_core::replica::{Read, Request};
 use quorra_core::store::command::Body;
@@ -8,17 +8,17 @@ use crate::chance::Chance;
 
 /// How many worlds of 1,000 have historians.
 const WORLDS: u64 = 300;
-/// How far back most of them look.
+/// Most of their requests go back at most this many revisions.
 const RECENT: i64 = 30;
 
-/// The historians of a world.
+/// Adds reads of older revisions, and compactions, to a workload.
 #[derive(Debug)]
 pub struct Historians {
     chance: Chance,
 }
 
 impl Historians {
-    /// Those of a seed; none in most worlds.
+    /// The historians for this seed. `None` for most seeds.
     #[must_use]
     pub fn of(seed: u64) -> Option<Self> {
         let mut chance = Chance::new(seed ^ 0x6869_7374_6f72_7921);
@@ -26,8 +26,8 @@ impl Historians {
         present.then_some(Self { chance })
     }
 
-    /// The same request, perhaps of the past; now and then a compaction instead. Everybody knows that
-    /// there was a revision `newest`.
+    /// Returns the request, possibly changed to read an older revision, or sometimes a compaction instead.
+    /// `newest` is a revision that is known to exist.
     pub fn look_back(&mut self, request: Request, newest: i64) -> Request {
         if self.chance.per_mille(30) {
             let (revision, physical) = (self.past(newest), self.chance.per_mille(500));

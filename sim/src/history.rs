@@ -1,4 +1,4 @@
-//! What clients asked, when, and what they were told.
+//! The clients' requests and responses, with their times, for the checkers.
 
 use quorra_core::replica::{Failure, Header, Request, Response};
 use quorra_core::store::v2::auth::Claim;
@@ -8,15 +8,15 @@ use quorra_core::store::v2::auth::Claim;
 pub enum Outcome {
     /// It has not ended.
     Open,
-    /// With an answer.
+    /// It got a response.
     Answered(Header, Box<Response>),
     /// It was refused; it may still have happened unless [`is_definite`] says otherwise.
     Refused(Failure),
-    /// Its member ended; it may have happened.
+    /// No response will come, as after a crash of the member. The operation may have taken effect.
     Lost,
 }
 
-/// Whether a refusal promises that nothing happened and nothing will.
+/// Whether this failure guarantees that the request has not taken effect and never will.
 #[must_use]
 pub fn is_definite(failure: Failure) -> bool {
     matches!(
@@ -36,22 +36,22 @@ pub fn is_definite(failure: Failure) -> bool {
 pub struct Operation {
     /// Its number among all calls of the run, as the trace names it.
     pub call: usize,
-    /// Which member was asked, by its seat.
+    /// The seat of the member that got the request.
     pub seat: usize,
     /// When it was sent, in virtual nanoseconds.
     pub started: u64,
-    /// When the answer came.
+    /// When the operation ended, or `u64::MAX` while it is open.
     pub ended: u64,
-    /// What was asked.
+    /// The client's request.
     pub request: Request,
     /// See [`History::behind_gates`].
     pub gated: bool,
-    /// See there.
+    /// How the operation ended.
     pub outcome: Outcome,
 }
 
 impl Operation {
-    /// On whose behalf the log may say that it was asked.
+    /// The v2 callers that this operation's log entry may carry. `None` is an entry without a caller.
     #[must_use]
     pub fn claims(&self) -> Vec<Option<&Claim>> {
         let said = self.request.claim();
@@ -68,8 +68,8 @@ pub struct History {
 }
 
 impl History {
-    /// One of clients whose members stand behind gates: nobody is asked for a name there while
-    /// v2's rules do not count, as far as the member knows.
+    /// A history of requests that pass through the v2 API's auth gate. The gate attaches no caller while
+    /// the member believes that v2 authentication is disabled.
     #[must_use]
     pub fn behind_gates() -> Self {
         Self { gated: true, ..Self::default() }

@@ -1,7 +1,7 @@
-//! Who holds leases: clients that grant them, keep them alive for a while, and attach keys to them.
+//! The lease workload: clients that grant leases, keep them alive for a while, and attach keys to them.
 //!
-//! In some worlds a part of what clients ask is about leases. Few names are used again and again, so
-//! that a lease may have the name of one that is just ending.
+//! Only some worlds use leases. A few lease IDs are reused constantly, so that a new lease may get the ID
+//! of one that is just expiring.
 
 use quorra_core::replica::Request;
 use quorra_core::store::command::Body;
@@ -13,14 +13,14 @@ use crate::chance::Chance;
 const WORLDS: u64 = 300;
 const NAMES: u64 = 5;
 
-/// The leaseholders of a world.
+/// Adds lease requests to a workload.
 #[derive(Debug)]
 pub struct Leaseholders {
     chance: Chance,
 }
 
 impl Leaseholders {
-    /// Those of a seed; none in most worlds.
+    /// The leaseholders for this seed. `None` for most seeds.
     #[must_use]
     pub fn of(seed: u64) -> Option<Self> {
         let mut chance = Chance::new(seed ^ 0x6c65_6173_6573_2121);
@@ -28,7 +28,8 @@ impl Leaseholders {
         present.then_some(Self { chance })
     }
 
-    /// The same request, perhaps of a key with a lease; now and then something about a lease instead.
+    /// Returns the request, possibly with a lease attached to its put, or sometimes a lease request
+    /// instead.
     pub fn hold(&mut self, request: Request) -> Request {
         if self.chance.per_mille(300) {
             return self.tend();
@@ -45,7 +46,7 @@ impl Leaseholders {
         LeaseId(i64::try_from(self.chance.between(1, NAMES)).expect("there are few names"))
     }
 
-    /// All leases of one name are granted the same time.
+    /// A random lease request. All grants of one lease ID have the same TTL.
     fn tend(&mut self) -> Request {
         let lease = self.name();
         match self.chance.between(0, 9) {

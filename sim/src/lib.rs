@@ -1,18 +1,18 @@
-//! The deterministic simulator: whole clusters through partitions, crashes and power cuts, one
-//! seed a world.
+//! The deterministic simulator: it runs whole clusters through partitions, crashes and power cuts. Each
+//! seed defines one simulated environment, called a world.
 //!
-//! The one idea: a member is a function of its inputs, so a world that makes up every input from
-//! one seed can be lived through again, step by step, on any machine. The [`core_world`] drives replicas
-//! by messages, for speed, and the backup world does so for several clusters on one target. Everything
-//! else is a workload on the `fleet`, which drives whole hosts by the bytes of their connections:
-//! `presets` combines workloads by the seed, and `scenario` scripts the fleet for regression tests.
+//! A member is a function of its inputs, so a run that derives every input from one seed can be replayed
+//! step by step on any machine. The [`core_world`] drives replicas with messages, for speed, and the backup
+//! world does so for several clusters on one target. Everything else is a workload on the `fleet`, which
+//! drives whole hosts with the bytes of their connections: `presets` combines workloads by the seed, and
+//! `scenario` scripts the fleet for regression tests. A seat is the index of a simulated machine.
 //!
-//! The invariant: a seed fixes the world. Nothing here reads a clock, an address, a hash map's
-//! order or the machine's randomness; [`trace::Trace`] sums up every step, so that two runs can be
-//! compared by one number.
+//! Invariant: the seed determines the run. No run depends on a real clock, a memory address, a hash map's
+//! order or the machine's randomness. [`trace::Trace`] hashes every step, so that two runs can be compared
+//! by one number.
 //!
-//! Deliberately absent: any knowledge of how a member works inside. The worlds know the doors, the
-//! checkers know what a correct cluster shows.
+//! The simulator deliberately avoids knowledge of a member's internals. The worlds use its input and output
+//! types, and the checkers know how a correct cluster behaves.
 
 mod api_world;
 mod backup_target;

@@ -1,4 +1,4 @@
-//! `cargo sim`: lives through seeds, and tells which of them broke a rule.
+//! `cargo sim`: runs seeds, and reports those that break a rule.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -143,7 +143,7 @@ fn write_timeline(file: &Path, report: Report, options: &Options) -> Result<(), 
 
 /// Prints the first seed that finds each bug, and the rule that breaks. Returns whether all are found.
 fn find_plants(searches: Vec<Search>) -> bool {
-    // The table tells what a panic said.
+    // Planted bugs are expected to panic. The table reports that as a broken rule.
     std::panic::set_hook(Box::new(|_| {}));
     let (mut found, mut missed) = (0, 0);
     println!("{:<20} world  seed budget", "");

@@ -15,7 +15,7 @@ use crate::check::view::View;
 use crate::disk::Disk;
 use crate::faults::Knobs;
 
-/// Who sits in a seat.
+/// The identity of the member in this seat.
 pub(crate) fn identity(seat: usize) -> Identity {
     let peer_urls = vec![format!("http://10.0.0.{seat}:2380")];
     let id = MemberId::of_bootstrap(&peer_urls, "simulated");
@@ -27,13 +27,13 @@ pub(crate) fn identity(seat: usize) -> Identity {
 pub(crate) enum Standing {
     /// Not added yet.
     Spare,
-    /// The same, and to be added soon: in the place of one that lost its disk.
+    /// Not added yet, but about to replace a member that lost its disk.
     Successor,
     /// A member of the cluster.
     Member,
-    /// Its disk is lost; it is not to come back.
+    /// It has lost its disk, and must not be restarted.
     Wiped,
-    /// It left for good.
+    /// It was permanently removed from the cluster.
     Removed,
 }
 
@@ -48,7 +48,7 @@ impl Standing {
         matches!(self, Self::Wiped | Self::Successor)
     }
 
-    /// Whether nobody runs here who belongs to the cluster.
+    /// Whether this seat's member was removed or wiped, or is a replacement that has not been added yet.
     pub(crate) fn is_gone(self) -> bool {
         self == Self::Removed || self.leaves_a_gap()
     }
@@ -95,7 +95,7 @@ pub(crate) fn bootstrap(cluster: ClusterId, member: MemberId, members: Vec<Ident
     Bootstrap { cluster, member, members }
 }
 
-/// What a start says that was given no flags: the member founds a cluster of its own.
+/// The bootstrap configuration of a start without flags: a new single-member cluster.
 fn without_flags(member: MemberId) -> Bootstrap {
     let peer_urls = vec!["http://localhost:2380".into()];
     let (name, client_urls, is_learner) = ("default".into(), Vec::new(), false);
@@ -106,14 +106,14 @@ fn without_flags(member: MemberId) -> Bootstrap {
 /// Why a member does not start.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum StartError {
-    /// What it wrote could not be synced, or it did not live that long.
+    /// A write or sync failed during recovery, or the process crashed before it completed.
     Disk,
-    /// What the disk holds, or gives, cannot be gone on with.
+    /// Recovery could not read the disk's content, or rejected it.
     Content(RecoveryError),
 }
 
 impl StartError {
-    /// Whether another start may find the disk better.
+    /// Whether the error is transient, so that a later start may succeed.
     pub(crate) fn passes(self, disk: &Disk) -> bool {
         disk.condition.unreadable || matches!(self, Self::Disk)
     }
@@ -128,8 +128,8 @@ impl fmt::Display for StartError {
     }
 }
 
-/// Recovers a replica from a disk. Only the first start is told the truth: later ones must go by
-/// what the disk says.
+/// Recovers a replica from a disk. Only a start that needs `bootstrap` gets it. Other starts get the
+/// default configuration or none, to check that they rely on the disk alone.
 ///
 /// # Errors
 /// When the disk does not work, or holds what no crash can leave behind.

@@ -41,14 +41,14 @@ const PATIENCE: u64 = 60 * SECOND;
 struct Plan {
     key_bytes: usize,
     value_bytes: usize,
-    /// The keys are deleted by the end of their lease, and not as a range.
+    /// The keys are deleted by revoking their lease, and not as a range.
     is_leased: bool,
     /// Whether the member restarts when it is full, and between the deletion and the compaction.
     restarts: [bool; 2],
 }
 
 impl Plan {
-    /// The transaction that follows so many keys.
+    /// The next transaction of puts, after `written` keys.
     fn puts(self, written: usize) -> TxnRequest {
         let put = |number: usize| {
             let survives = number.is_multiple_of(SURVIVOR_INTERVAL);
@@ -71,7 +71,7 @@ pub(crate) struct MemoryWorkload {
     pub(crate) fleet: Fleet,
     plan: Plan,
     used_bytes: u64,
-    /// The most since the last phase ended.
+    /// The highest memory use since the last phase ended.
     peak_bytes: u64,
     /// The member has run in the current step, so the allocator's peak is its own.
     has_run: bool,

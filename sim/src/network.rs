@@ -1,18 +1,18 @@
-//! The network between members: which way is cut, how slow it is, and what it loses.
+//! The network between members: which links are cut, how slow they are, and which messages they lose.
 //!
-//! Members are named by their seat in the world. Each direction between two of them is a link of
-//! its own, so that partitions can be one-way. A connection is up or down beside that: a cut link
-//! under a connection that is up is a half-open connection, which only time reveals.
+//! Members are identified by their seats. Each direction between two members is a separate link, so that
+//! partitions can be one-way. Connections are up or down independently of links: a connection that is up
+//! over a cut link is half-open, which only a timeout reveals.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::chance::{Chance, nanos};
 
-/// What the network does to messages while it works.
+/// The delay, loss, duplication and bandwidth of links that are not cut.
 #[derive(Clone, Debug)]
 pub struct Weather {
-    /// The shortest and the longest way.
+    /// The shortest and the longest one-way delay.
     pub delay: (Duration, Duration),
     /// Messages in 1,000 that are lost.
     pub loss: u64,
@@ -20,22 +20,22 @@ pub struct Weather {
     pub duplicates: u64,
     /// Whether messages of one link may overtake each other.
     pub reorders: bool,
-    /// What one direction of a connection carries in a second; none if it carries all that comes.
+    /// The bandwidth of one direction of a connection, or `None` if it is unlimited.
     pub bytes_per_second: Option<u64>,
 }
 
-/// How members are kept apart.
+/// The shape of a network partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Partition {
-    /// Two groups that do not hear each other.
+    /// Two groups that cannot reach each other.
     Halves,
-    /// One group is not heard by the other, but hears it.
+    /// Messages between two groups are dropped in one direction only.
     OneWay,
-    /// Two groups that meet in one member only.
+    /// Two groups that are separated, except for one member that reaches both.
     Bridge,
-    /// One member is alone.
+    /// One member is isolated.
     Single,
-    /// Each member hears only its neighbours.
+    /// Each member reaches only its two neighbors in a ring.
     Ring,
 }
 
@@ -48,7 +48,7 @@ type Link = (usize, usize);
 /// The links between the seats of a world.
 #[derive(Debug)]
 pub struct Network {
-    /// What it does to messages.
+    /// The current behavior of links that are not cut.
     pub weather: Weather,
     cut: BTreeSet<Link>,
     slow: BTreeMap<Link, Duration>,
@@ -58,7 +58,7 @@ pub struct Network {
 }
 
 impl Network {
-    /// Everything is whole, nothing is connected.
+    /// A network with no cut links and no connections.
     #[must_use]
     pub fn new(weather: Weather, chance: Chance) -> Self {
         Self {
@@ -101,19 +101,19 @@ impl Network {
         self.connected.contains(&(a.min(b), a.max(b)))
     }
 
-    /// A connection comes up or goes down. False if it was so already.
+    /// Marks a connection as up or down. Returns whether that is a change.
     pub fn connect(&mut self, a: usize, b: usize, up: bool) -> bool {
         let pair = (a.min(b), a.max(b));
         if up { self.connected.insert(pair) } else { self.connected.remove(&pair) }
     }
 
-    /// Whether both directions carry.
+    /// Whether neither direction between two seats is cut.
     #[must_use]
     pub fn is_whole(&self, a: usize, b: usize) -> bool {
         !self.cut.contains(&(a, b)) && !self.cut.contains(&(b, a))
     }
 
-    /// Whether one direction carries.
+    /// Whether the link in this direction is not cut.
     #[must_use]
     pub fn carries(&self, from: usize, to: usize) -> bool {
         !self.cut.contains(&(from, to))
@@ -136,7 +136,7 @@ impl Network {
         if cuts.is_empty() { cuts } else { format!("network partition, cut links: {cuts}") }
     }
 
-    /// How long a piece of a byte stream takes: what is lost is sent again, later.
+    /// The delay of one piece of a byte stream, in nanoseconds. A loss adds a retransmission delay.
     pub fn latency(&mut self, from: usize, to: usize) -> u64 {
         let (low, high) = self.weather.delay;
         let extra = self.slow.get(&(from, to)).copied().unwrap_or_default();
@@ -152,7 +152,7 @@ impl Network {
         self.weather.bytes_per_second.map_or(0, |carried| bytes as u64 * second / carried)
     }
 
-    /// Keeps the seats apart, in random groups.
+    /// Replaces the current partition with one of this shape, with the seats in random groups.
     pub fn part(&mut self, partition: Partition, seats: usize) {
         let mut order: Vec<usize> = (0..seats).collect();
         self.chance.shuffle(&mut order);
@@ -186,19 +186,19 @@ impl Network {
         self.slow.insert((from, to), extra);
     }
 
-    /// Keeps a seat apart from all others but, perhaps, one companion.
+    /// Replaces the current partition with one that isolates `seat` from all seats except `companion`.
     pub fn isolate(&mut self, seat: usize, companion: Option<usize>, seats: usize) {
         self.cut.clear();
         let others = (0..seats).filter(|other| *other != seat && Some(*other) != companion);
         self.cut.extend(others.flat_map(|other| [(seat, other), (other, seat)]));
     }
 
-    /// Nothing gets through any more from some seats to others.
+    /// Cuts every link from a seat in `from` to a seat in `to`.
     pub fn separate(&mut self, from: &[usize], to: &[usize]) {
         self.cut.extend(from.iter().flat_map(|from| to.iter().map(|to| (*from, *to))));
     }
 
-    /// Every link carries again, at the weather's speed.
+    /// Restores all cut and slowed links. `weather` still applies.
     pub fn heal(&mut self) {
         self.cut.clear();
         self.slow.clear();

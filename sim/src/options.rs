@@ -8,12 +8,12 @@ use quorra_core::plant::Bug;
 
 use crate::case::Case;
 
-/// Which world is lived through.
+/// Which simulation to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum World {
-    /// Replicas, by messages.
+    /// Replicas that exchange messages, without any wire format.
     Core,
-    /// Whole hosts, by bytes.
+    /// Whole hosts that exchange bytes over simulated connections.
     Host,
     /// Whole hosts under an operator who runs the production procedures.
     Operator,
@@ -52,22 +52,22 @@ impl World {
 /// A bug that the simulator puts into the cluster, to show that it would be found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Plant {
-    /// The disk answers before it has synced.
+    /// The disk acknowledges a write before it has synced it.
     AckBeforeSync,
-    /// A crash takes the newest vote with it, durable or not.
+    /// A crash loses the newest vote, even if it was durable.
     VoteNotPersisted,
-    /// Who lost its disk comes back under its old id.
+    /// A member that lost its disk comes back under its old ID.
     WipedReturns,
-    /// Clocks run twice as fast as anybody knows.
+    /// Clocks run twice as fast as the checkers assume.
     HastyClocks,
     /// Members forget v2 events one index too early.
     ShortHistory,
-    /// One in the members' own code. It takes the feature `plants`, and holds for the whole process.
+    /// A bug in the members' own code. It needs the feature `plants`, and applies to the whole process.
     Code(Bug),
 }
 
 impl Plant {
-    /// All that there are, also those that this build cannot plant.
+    /// Every plant, including those that need the feature `plants`.
     pub fn all() -> impl Iterator<Item = Self> {
         let around = [
             Self::AckBeforeSync,
@@ -97,14 +97,14 @@ impl Plant {
     }
 }
 
-/// What is to be done.
+/// The parsed command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Which seeds, without the last.
+    /// The seeds to run. The end is exclusive.
     pub seeds: Range<u64>,
-    /// See there.
+    /// Which simulation to run.
     pub world: World,
-    /// Tell every step.
+    /// Print every step.
     pub trace: bool,
     /// Keep the story of the run, and print it.
     pub brief: bool,
@@ -112,13 +112,13 @@ pub struct Options {
     pub timeline: Option<PathBuf>,
     /// Run every seed twice and compare.
     pub twice: bool,
-    /// See there.
+    /// The bug to plant, if any.
     pub plant: Option<Plant>,
-    /// See there.
+    /// Overrides for what the seed draws, from `--case`.
     pub case: Case,
     /// Look for a smaller case that breaks the same rule.
     pub shrink: bool,
-    /// When that search ends with the best case so far.
+    /// After this many seconds, shrinking stops with the best case so far.
     pub shrink_seconds: u64,
     /// List what was reached, and fail if there is a gap.
     pub coverage: bool,
@@ -174,10 +174,10 @@ impl Options {
         }
     }
 
-    /// Reads the arguments behind the program's name.
+    /// Parses the arguments after the binary's name.
     ///
     /// # Errors
-    /// When they make no sense; the error tells the usage.
+    /// When the arguments are invalid. The error includes the usage text.
     pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Self, Misuse> {
         let mut options = Self::new(World::Core, 0..0);
         let mut arguments = arguments.into_iter();
@@ -225,7 +225,7 @@ impl Options {
         Ok(options)
     }
 
-    /// The command that lives through one seed again.
+    /// The command that replays one seed.
     #[must_use]
     pub fn replay(&self, seed: u64) -> String {
         let world = match self.world {

@@ -1,7 +1,7 @@
 //! The simulator's own test: each bug that can be planted is found by a seed.
 //!
-//! Worlds change with the members' every step, so no seed is recorded. `tests/seeds.txt` names the
-//! world and the budget for each bug, and the seeds from 0 on are tried.
+//! Any change to the members' behavior changes what a seed does, so no seed is recorded. `tests/seeds.txt`
+//! names the world and the budget for each bug, and seeds are tried from 0 upwards.
 //!
 //! The invariant: a seed counts only if it breaks a rule with the bug, and none without it.
 

@@ -1,8 +1,8 @@
-//! What is going to happen, in the order of virtual time; at one time, in the order of its making.
+//! The event queue, ordered by virtual time. Events with the same time keep their insertion order.
 
 use std::collections::BTreeMap;
 
-/// The agenda of a world.
+/// The pending events of a world.
 #[derive(Debug)]
 pub(crate) struct Queue<Event> {
     events: BTreeMap<(u64, u64), Event>,
@@ -16,13 +16,13 @@ impl<Event> Default for Queue<Event> {
 }
 
 impl<Event> Queue<Event> {
-    /// Plans an event.
+    /// Schedules an event.
     pub(crate) fn push(&mut self, time: u64, event: Event) {
         self.made += 1;
         self.events.insert((time, self.made), event);
     }
 
-    /// These are not going to happen after all.
+    /// Removes the pending events that match.
     pub(crate) fn cancel(&mut self, is_void: impl Fn(&Event) -> bool) {
         self.events.retain(|_, event| !is_void(event));
     }

@@ -6,7 +6,8 @@ use quorra_core::store::alarm::{Change, Kind};
 use quorra_core::store::command::Body;
 use quorra_core::store::v3::{DeleteRange, Interval, Write};
 
-/// The next step, by what the leader shows: delete, compact, disarm. None if all is well.
+/// The operator's next request, given the leader's state: delete, compact, then disarm. `None` if nothing
+/// needs fixing.
 pub(crate) fn next_step(leader: &Replica, quota_bytes: Option<u64>) -> Option<Request> {
     let (store, alarms) = (leader.state().v3(), leader.state().alarms());
     // A CORRUPT alarm rejects deletions too.

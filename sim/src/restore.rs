@@ -1,5 +1,5 @@
-//! What becomes of a snapshot: it is restored as `quorractl snapshot restore` does it, and a member
-//! is started on the directory, after a power cut and a start that did not get through.
+//! Tests snapshots: restores one as `quorractl snapshot restore` does, and starts a member on the result,
+//! after a power cut and an interrupted start.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ use crate::restored::{Restored, SLICE_KEYS};
 /// Restores what `Snapshot` has streamed.
 ///
 /// # Errors
-/// When it is refused, or the member that is started on it holds something else.
+/// When the snapshot is rejected, or the restored member does not start with the snapshot's state.
 pub(crate) fn restore(
     file: Bytes,
     knobs: &Knobs,

@@ -9,7 +9,7 @@ use quorra_core::store::{Outcome, State, v2};
 use crate::model::rights::Rules;
 use crate::model::{self, v3::Change};
 
-/// More keys than any world has: every read is answered at once.
+/// A slice size above any world's number of keys, so that reads finish in one slice.
 pub(crate) const SLICE_KEYS: usize = 1 << 20;
 
 /// When a revision was made, in milliseconds, and by which user.
@@ -17,15 +17,15 @@ pub(crate) type Authorship = (i64, Option<String>);
 
 /// What a restored state holds.
 pub(crate) struct Restored {
-    /// The entry behind which the file says that it was made.
+    /// The applied index that the snapshot file records.
     pub(crate) index: Index,
     pub(crate) revision: i64,
     pub(crate) compact_revision: i64,
     /// All keys at the oldest revision that can be read, and at the newest.
     pub(crate) keys: [Vec<Record>; 2],
-    /// What has changed between them.
+    /// The changes between those two revisions.
     pub(crate) changes: Vec<Change>,
-    /// Of each revision among them.
+    /// The time and author of each revision in `changes`.
     pub(crate) authorships: Vec<Authorship>,
     pub(crate) leases: Vec<LeaseId>,
     pub(crate) rules: Rules,
@@ -98,7 +98,8 @@ impl Restored {
         }
     }
 
-    /// The first thing in which it differs from the models; `past` is all that v3's has changed.
+    /// Names the first part of the state that differs from the models. `past` is every change of the v3
+    /// model.
     pub(crate) fn difference(
         &self,
         (v3, past, authorships): (&model::v3::Model, &[Change], &[Authorship]),

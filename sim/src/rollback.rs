@@ -1,16 +1,18 @@
-//! A directory goes back in time: its member is started on an older copy, or on an empty one.
+//! Rolls back a data directory: its member is started on an older copy, or on an empty directory.
 //!
-//! Such a member has forgotten entries and votes, and looks whole. Others tell it so, but only from
-//! memory, and only those that it reaches. So this is the budget in which a cluster is safe
-//! *whatever else happens afterwards*:
+//! Such a member has lost entries and votes, but its directory looks intact. Peers can report the loss to
+//! it, but only from memory, and only if it reaches them. The fault is therefore limited to a budget within
+//! which the cluster is safe *whatever else happens afterwards*:
 //!
-//! - it befalls one member, of three voters or more;
-//! - the members have not changed since the copy was made, or it would count another majority;
-//! - when it is started, the disk of every other member holds an entry of its last term or a later
-//!   one, and a log at least as up to date as the one it had. Then no entry is with fewer than a
-//!   majority for its sake, and a second vote in a forgotten term elects nobody.
+//! - It affects one member, in a cluster of at least three voters.
+//! - The membership has not changed since the copy was made. Otherwise the member would use a different
+//!   quorum.
+//! - When the member starts, every other member durably holds an entry of its last term or a later one, and
+//!   a log at least as up to date as the one it lost. Then no entry loses its quorum, and a second vote in
+//!   a forgotten term cannot elect a leader.
 //!
-//! Where others lack what it had, they must remember that it had it: `core_world` has a scene.
+//! If peers lack entries that the member had, they must remember that it had them. `core_world` has a
+//! scripted scene for that case.
 
 use quorra_core::raft::{Index, Position};
 use quorra_core::replica::Replica;
@@ -20,7 +22,7 @@ use crate::chance::Chance;
 use crate::disk::Disk;
 use crate::faults::Fault;
 
-/// How often a world looks whether a rollback can go on, in nanoseconds.
+/// How often a world checks whether a rollback can proceed, in nanoseconds.
 pub(crate) const INTERVAL: u64 = 20_000_000;
 
 /// A rollback that is being prepared.
@@ -31,7 +33,8 @@ pub(crate) struct Rollback {
     pub(crate) copy: Disk,
     /// The members that the copy knows, and how many were removed by then.
     members: (Vec<Identity>, usize),
-    /// Which start of the member was ended for this, and what all others must hold.
+    /// The incarnation that was stopped for the rollback, and the log position that all peers must have
+    /// synced.
     pub(crate) ended: Option<(u64, Position)>,
 }
 
@@ -57,7 +60,7 @@ impl Rollback {
         Some(Box::new(Self { fault, seat, copy, members, ended: None }))
     }
 
-    /// Whether a member has the members of the copy.
+    /// Whether this replica has the same membership as the copy.
     pub(crate) fn has_same_members(&self, replica: &Replica) -> bool {
         let (shown, (members, removed)) = (replica.membership(), &self.members);
         let is_same = |old: &Identity| {
@@ -67,13 +70,14 @@ impl Rollback {
             && members.iter().all(is_same)
     }
 
-    /// The member is about to be ended, in that start.
+    /// Records the member's incarnation and log position, just before it is stopped.
     pub(crate) fn end(&mut self, incarnation: u64, replica: &Replica) {
         let of_its_term = Position { term: replica.raft().term(), index: Index(0) };
         self.ended = Some((incarnation, replica.raft().last().max(of_its_term)));
     }
 
-    /// Whether the copy may be put back now, by all other members; none is one that does not run.
+    /// Whether it is safe to restore the copy now. `others` has every other member, as `None` if it is
+    /// down.
     pub(crate) fn is_within_budget<'a>(
         &self,
         mut others: impl Iterator<Item = Option<&'a Replica>>,

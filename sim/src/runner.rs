@@ -1,4 +1,4 @@
-//! Many seeds in one process: each on a fresh thread, so that nothing of one reaches another.
+//! Runs many seeds in one process. Each gets a fresh thread, so that seeds share no thread-local state.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -20,32 +20,32 @@ use crate::story::Story;
 use crate::timeline::Timeline;
 use crate::trace::{Counts, Struck, Trace};
 
-/// What came of a seed.
+/// The result of running one seed.
 #[derive(Debug)]
 pub struct Report {
-    /// Which.
+    /// The seed that was run.
     pub seed: u64,
     /// The rule that broke, if one did. A panic counts as one.
     pub verdict: Verdict,
-    /// Sums up every step; equal for equal runs.
+    /// The hash of all steps. Identical runs have the same hash.
     pub hash: u64,
     /// How many steps were recorded.
     pub steps: u64,
-    /// See there.
+    /// How often each fault struck.
     pub struck: Struck,
-    /// See there.
+    /// How often each kind of response or event was counted.
     pub counts: Counts,
-    /// The steps, where they were to be told.
+    /// One line for each step, with `--trace`.
     pub lines: Vec<String>,
-    /// Where one was asked for; of a run that broke a rule, up to there.
+    /// The timeline, with `--timeline`. It ends early if a broken rule stopped the run.
     pub timeline: Option<Timeline>,
-    /// With `--brief` or a timeline.
+    /// The main events of the run, with `--brief` or `--timeline`.
     pub story: Option<Story>,
     /// When the rule was broken, or else the run ended, in virtual nanoseconds.
     pub ended: u64,
     /// The world that was drawn.
     pub swarm: Swarm,
-    /// See there.
+    /// The RPCs, errors, faults and rare events that the run reached.
     pub coverage: Coverage,
 }
 
@@ -65,8 +65,7 @@ impl Report {
     }
 }
 
-/// Runs all seeds on as many threads as the machine has processors. `each` hears the reports in
-/// the order of the seeds.
+/// Runs all seeds, with one worker per CPU. `each` receives the reports in the order of the seeds.
 pub fn run(options: &Options, mut each: impl FnMut(Report)) {
     let workers = thread::available_parallelism().map_or(1, usize::from);
     let next = AtomicU64::new(options.seeds.start);
@@ -119,14 +118,14 @@ pub fn run_seed(seed: u64, options: &Options) -> Report {
     report
 }
 
-/// What a panic says, without the place: that is on standard error.
+/// Turns a panic's message into a verdict. The panic hook prints the source location to stderr.
 fn panicked(panic: Box<dyn Any + Send>) -> Verdict {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
     Err(Rule::NoPanic.broken(&text.unwrap_or("a panic without a message").replace('\n', " ")))
 }
 
-/// Some seeds go on in a world that cannot share a run with others.
+/// Runs a seed. Some seeds then also run a second world, which cannot be combined with the first.
 fn live(seed: u64, options: &Options) -> Report {
     let mut report = live_in(options.world, seed, options);
     let sequel = match options.world {
@@ -150,7 +149,7 @@ fn live_in(world: World, seed: u64, options: &Options) -> Report {
     let mut trace = Trace::new(options.trace);
     trace.timeline = options.timeline.is_some().then(Timeline::default);
     trace.story = (options.brief || options.timeline.is_some()).then(Story::default);
-    // The rest of a world is dropped here, before its members are weighed.
+    // The rest of the world is dropped here, before the memory of its members is measured.
     let (verdict, swarm, trace, healed) = match world {
         World::Core => {
             let mut world = CoreWorld::of_case(seed, options.plant, &options.case, trace);

@@ -21,7 +21,7 @@ struct Search<'a> {
     goes_on: &'a mut dyn FnMut(u64, usize) -> bool,
     is_stopped: bool,
     seed: u64,
-    /// With the smallest case so far.
+    /// The options that replay the smallest case so far.
     options: Options,
     report: Report,
     runs: u64,

@@ -104,7 +104,8 @@ impl SmallDisks {
         processes::check_states(&mut self.fleet)
     }
 
-    /// Writes through one member until it keeps rejecting that, which must be neither late nor early.
+    /// Writes through one member until it keeps rejecting writes, and checks that it does so neither too
+    /// late nor too early.
     async fn fill(&mut self) -> Verdict {
         let (seat, mut excess) = (self.any_seat(), 0);
         while self.put(seat).await? {
@@ -116,7 +117,7 @@ impl SmallDisks {
             })?;
         }
         self.fleet.note(Kind::Phase, &self.describe(seat, "is full"));
-        // The files may be half as large again as the data, and a snapshot must fit beside them.
+        // The files may take 1.5 times the size of the data, and a snapshot must fit beside them.
         let needed = self.data_bytes() * 5 / 2 + RESERVE_BYTES + 2 * STEP_BYTES;
         Rule::Cleanup.require(needed > self.fleet.machines[seat].disk.space.size, || {
             self.describe(seat, "rejects writes instead of freeing space")

@@ -8,9 +8,9 @@ use crate::describe::Time;
 /// See the module. Times are virtual nanoseconds.
 #[derive(Debug, Default)]
 pub struct Story {
-    /// In order.
+    /// All events, in order of time.
     pub(crate) moments: Vec<Moment>,
-    /// By their numbers.
+    /// The calls, by number.
     pub(crate) calls: BTreeMap<usize, Call>,
     /// For each member, when it took each role.
     pub(crate) roles: BTreeMap<usize, Vec<(u64, Role)>>,
@@ -42,7 +42,7 @@ pub(crate) struct Call {
     pub(crate) seat: usize,
     pub(crate) started: u64,
     pub(crate) request: String,
-    /// A stream may have several.
+    /// Each response and its time. A stream may have several.
     pub(crate) responses: Vec<(u64, String)>,
 }
 

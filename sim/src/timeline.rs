@@ -1,10 +1,11 @@
-//! A run as the page draws it: who led when and why, and what else happened to each member.
+//! A run in the dashboard's timeline format: which member was leader when and why, and each member's
+//! events.
 //!
-//! Terms and events are those of each process's [`Story`], as in production. They are copied out after
-//! every turn, so that they outlive a crash, and get the world's time instead of the member's clock.
-//! Only the world knows when a process was down: that is added.
+//! Terms and events come from each process's [`Story`], as in production. They are copied out after every
+//! turn, so that they survive a crash, and get the world's time instead of the member's. The simulator adds
+//! the periods in which a process was down.
 //!
-//! The invariant: a timeline only listens. It draws no chance and records no step, so a seed's run and
+//! Invariant: a timeline only observes. It draws no random numbers and records no step, so a seed's run and
 //! trace are the same with and without it.
 
 use std::collections::BTreeMap;
@@ -22,13 +23,13 @@ use serde_json::{Value, json};
 
 use crate::disk::Crash;
 
-/// See above. Times are given in the world's nanoseconds.
+/// The terms and events of a run. Its methods take virtual time in nanoseconds.
 #[derive(Debug, Default)]
 pub struct Timeline {
     terms: Vec<Reign>,
     events: Vec<Event>,
     seats: BTreeMap<usize, Seat>,
-    /// Where each member has run.
+    /// The seat of each member that has run.
     members: BTreeMap<MemberId, usize>,
     now: u64,
 }
@@ -38,18 +39,18 @@ pub struct Timeline {
 struct Seat {
     /// How many events of its story were copied.
     copied: u64,
-    /// The term in which it leads, and the place of that among the terms.
+    /// While the member is leader: its term, and that term's index in `Timeline::terms`.
     leads: Option<(Term, usize)>,
-    /// While it is down, the place of that among the events.
+    /// While the member is down: the index of its crash in `Timeline::events`.
     down: Option<usize>,
-    /// Of a replica that has no host to keep it.
+    /// The story of a replica that runs without a host, which would otherwise keep it.
     story: Story,
-    /// Which batch of its log such a replica waits for, and since when.
+    /// The WAL batch that such a replica waits for, and since when.
     syncing: Option<(Ticket, u64)>,
 }
 
 impl Timeline {
-    /// A replica without a host is given this.
+    /// Records an input to a replica that runs without a host.
     pub(crate) fn input(&mut self, time: u64, seat: usize, me: MemberId, input: &Input) {
         let Seat { story, syncing, .. } = self.seats.entry(seat).or_default();
         match input {
@@ -64,7 +65,7 @@ impl Timeline {
         }
     }
 
-    /// A replica without a host wants this.
+    /// Records an effect of a replica that runs without a host.
     pub(crate) fn effect(&mut self, time: u64, seat: usize, replica: &Replica, effect: &Effect) {
         let Seat { story, syncing, .. } = self.seats.entry(seat).or_default();
         let (mut story, me) = (std::mem::take(story), replica.id());
@@ -74,7 +75,7 @@ impl Timeline {
             Effect::Disk(Lane::Bulk, _, operations) => story.ordered(wall(time), me, operations),
             _ => {}
         }
-        // A start replays the changes of the past.
+        // A starting member replays old membership changes, which must not appear as new events.
         if replica.has_caught_up() && !replica.membership().members.is_empty() {
             story.counted(wall(time), me, replica.membership());
         }
@@ -82,7 +83,7 @@ impl Timeline {
         self.seats.entry(seat).or_default().story = story;
     }
 
-    /// The process in a seat runs.
+    /// Records that the process in this seat is running, which ends any downtime.
     pub(crate) fn runs(&mut self, time: u64, seat: usize, me: MemberId) {
         self.now = time;
         self.members.insert(me, seat);
@@ -91,11 +92,12 @@ impl Timeline {
         }
     }
 
-    /// Takes over what is new in the story of a running process.
+    /// Copies new terms and events from the story of a running process.
     pub(crate) fn copy(&mut self, time: u64, seat: usize, me: MemberId, story: &Story) {
         self.runs(time, seat, me);
         let known = self.seats.entry(seat).or_default();
-        // Each tells of its own terms: so a leader that has not heard of its successor shows.
+        // Each member reports only its own leadership, so a stale leader visibly overlaps with its
+        // successor.
         let reign = story.reigns.back().filter(|reign| reign.leader == me && reign.to.is_none());
         let term = reign.map(|reign| reign.term);
         if let Some((_, place)) = known.leads.take_if(|(led, _)| Some(*led) != term) {
@@ -115,14 +117,14 @@ impl Timeline {
             if event.kind == Happening::Away && self.seats[&about].down.is_none() {
                 text = format!("{text} to {}", name(seat));
             } else if about != seat {
-                // Its own lane tells that already.
+                // The event is about another member, whose own row already shows it.
                 continue;
             }
             self.push(about, kind, &text);
         }
     }
 
-    /// The process in a seat has ended, and its story with it.
+    /// Records a crash. The process's story is lost, so the next one is copied from its beginning.
     pub(crate) fn crashed(&mut self, time: u64, seat: usize, how: Crash) {
         self.now = time;
         let Some(known) = self.seats.get_mut(&seat).filter(|it| it.down.is_none()) else { return };
@@ -139,8 +141,8 @@ impl Timeline {
         self.events.push(Event { time, to: None, member, kind: kind.into(), text: text.into() });
     }
 
-    /// An answer of the call `timeline`, in milliseconds since the world began. `simulated` says which
-    /// run it is of.
+    /// The JSON response of the `timeline` call, in milliseconds since the run began. `simulated` describes
+    /// the run.
     #[must_use]
     pub fn into_json(mut self, simulated: &str) -> Value {
         let end = millis(self.now);
@@ -161,7 +163,7 @@ impl Timeline {
     }
 }
 
-/// As the trace calls it.
+/// The member's name in the trace.
 fn name(seat: usize) -> String {
     format!("m{seat}")
 }

@@ -1,4 +1,4 @@
-//! What happened, as one number and, where wanted, as lines.
+//! The record of a run: a hash and, on request, lines of text.
 //!
 //! Every step of a world is recorded. The hash covers all of them, so that equal hashes mean equal
 //! runs; the lines are kept for the reader of `--trace` only.
@@ -19,10 +19,10 @@ use crate::timeline::Timeline;
 /// How often each fault struck.
 pub type Struck = BTreeMap<Fault, u64>;
 
-/// How many answers of each kind tenants were given.
+/// How often each kind of response or event was counted.
 pub type Counts = BTreeMap<&'static str, u64>;
 
-/// A step of a world that is worth a line. Its fields are hashed as they stand.
+/// A recorded step of a world. `Hash` feeds the trace's hash, and `Display` gives its line.
 pub trait Step: std::hash::Hash + fmt::Display {
     /// Adds it to the story, if it belongs there.
     fn tell(&self, _time: u64, _story: &mut Story) {}
@@ -38,9 +38,9 @@ pub struct Trace {
     struck: Struck,
     counts: Counts,
     lines: Option<Vec<String>>,
-    /// Where one is wanted. It is no part of the hash.
+    /// The timeline, if requested. It does not affect the hash.
     pub timeline: Option<Timeline>,
-    /// The same.
+    /// The story, if requested. It does not affect the hash.
     pub story: Option<Story>,
     /// What the run has reached.
     pub coverage: Coverage,
@@ -52,7 +52,7 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// Nothing has happened. Lines are kept if `told`.
+    /// An empty trace. It keeps a line for each step if `told` is true.
     #[must_use]
     pub fn new(told: bool) -> Self {
         let (hash, struck) = (Fnv::default(), Struck::new());
@@ -71,14 +71,14 @@ impl Trace {
         }
     }
 
-    /// This happened at that virtual time, in nanoseconds.
+    /// Records a step at this virtual time, in nanoseconds.
     pub fn record(&mut self, time: u64, step: &impl Step) {
         self.hash.write_u64(time);
         step.hash(&mut self.hash);
         self.steps += 1;
         self.now = time;
         if self.story.is_some() || self.lines.is_some() {
-            // The memory workload must count the same bytes with and without them.
+            // The memory workload must count the same bytes whether or not the story and lines are kept.
             allocation_counter::opt_out(|| self.keep(time, step));
         }
     }
@@ -114,7 +114,7 @@ impl Trace {
         }
     }
 
-    /// A member sits in this seat.
+    /// Records a member's seat, for `with_names`.
     pub(crate) fn name(&mut self, member: MemberId, seat: usize) {
         self.seats.insert(member, seat);
     }
@@ -147,29 +147,29 @@ impl Trace {
         }
     }
 
-    /// A fault struck: it was not only drawn, but met somebody.
+    /// Counts a fault that has actually hit a member, as opposed to one that was only drawn.
     pub fn strike(&mut self, fault: Fault) {
         *self.struck.entry(fault).or_default() += 1;
         self.coverage.reach(Item::Fault(fault));
     }
 
-    /// The same of several.
+    /// Calls `strike` for each fault.
     pub fn strike_all(&mut self, faults: Vec<Fault>) {
         faults.into_iter().for_each(|fault| self.strike(fault));
     }
 
-    /// See there.
+    /// How often each fault has struck.
     #[must_use]
     pub fn struck(&self) -> &Struck {
         &self.struck
     }
 
-    /// A tenant was given an answer of this kind.
+    /// Counts one response or event of this kind.
     pub fn count(&mut self, kind: &'static str) {
         *self.counts.entry(kind).or_default() += 1;
     }
 
-    /// See there.
+    /// The totals of `count`, by kind.
     #[must_use]
     pub fn counts(&self) -> &Counts {
         &self.counts
@@ -181,7 +181,7 @@ impl Trace {
         self.hash.finish()
     }
 
-    /// How much was recorded.
+    /// The number of recorded steps.
     #[must_use]
     pub fn steps(&self) -> u64 {
         self.steps

@@ -17,9 +17,9 @@ use crate::check::{Rule, Verdict};
 /// The binary on each machine.
 #[derive(Debug)]
 pub(crate) struct Versions {
-    /// Of the binary that was started last.
+    /// For each seat, the format level of the binary that was started last.
     supported: Vec<Level>,
-    /// Of the binary for the next start.
+    /// For each seat, the format level of the binary for the next start.
     installed: Vec<Level>,
     /// The highest level that any member has applied.
     in_use: Level,
@@ -37,7 +37,7 @@ pub(crate) struct Versions {
 pub(crate) enum Operation {
     /// Restarts the member, on whose machine a newer version is now installed.
     Upgrade(usize),
-    /// The same with the previous version.
+    /// Restarts the member, on whose machine the previous version is now installed.
     RollBack(usize),
     /// Asks a member to finalize the upgrade, if [`Versions::request_finalization`] agrees.
     Finalize,
@@ -108,7 +108,8 @@ impl Versions {
         Operation::Upgrade(seat)
     }
 
-    /// Whether the cluster must stay at its level. A new one skips that level.
+    /// Whether the cluster must stay at its format level, because neither a request nor a deadline
+    /// finalizes the upgrade. A new cluster skips the levels at which this applies.
     fn is_held(&self) -> bool {
         (Level::AUTOMATIC..Level::CURRENT).contains(&self.in_use)
             && !self.is_requested
@@ -128,14 +129,14 @@ impl Versions {
         may_ask
     }
 
-    /// Checks what a member has applied. One that was removed no longer counts for the level.
+    /// Checks the format level that a member has applied. A removed member need not support that level.
     /// `now` is the time by the fastest clock.
     pub(crate) fn observe(&mut self, seat: usize, replica: &Replica, now: Duration) -> Verdict {
         let (level, supported) = (replica.state().level(), replica.levels().supported());
         Rule::FormatLevel.require(level <= self.in_use || !self.is_held(), || {
             format!("m{seat} has applied format level {level}, and nobody asked to finalize")
         })?;
-        // The stand-in for level 3 stores its running time as that of the current version.
+        // The simulated level 3 version records its running time as if it were the current version.
         if supported > Level::AUTOMATIC && self.is_counting_down() {
             self.upgraded_at.entry(replica.id()).or_insert(now);
             if level > self.in_use && self.in_use >= Level::AUTOMATIC {

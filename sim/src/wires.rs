@@ -1,12 +1,13 @@
-//! Connections: two directions of bytes each, as two operating systems and a network make them.
+//! Simulated TCP connections, each with one byte stream per direction.
 //!
-//! A direction takes what fits its window, cuts it anywhere, and delivers the parcels in their
-//! order, late. Over a cut link parcels wait and are sent again, until their sender gives up. An
-//! end can be closed (its process has let go: who still sends there hears a reset) or dark (its
-//! machine says nothing at all): then the other end is half-open, and only time tells.
+//! A direction accepts what fits its window, splits it into parcels at arbitrary points, and delivers them
+//! in order after a delay. Over a cut link, parcels are retransmitted until the sender times out. An end
+//! can be closed (its process has closed the socket, so a sender gets a reset) or dark (its machine does
+//! not respond). In the dark case the other end is half-open, which only a timeout reveals. A place is a
+//! machine's index in the `Network`.
 //!
 //! # Invariants
-//! - What is read is a prefix of what was written, in order.
+//! - The bytes read are a prefix of the bytes written.
 //! - A direction never holds more than its window.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -20,14 +21,14 @@ use crate::network::Network;
 /// Names a connection in the world. Never reused.
 pub(crate) type WireId = u64;
 
-/// How long a sender sends again before it gives a connection up.
+/// How long a sender retransmits before the connection times out, in nanoseconds.
 const PATIENCE: u64 = 8_000_000_000;
-/// What a full-sized segment carries.
+/// The payload of a full-sized TCP segment.
 const SEGMENT_BYTES: usize = 1_460;
 /// The most that arrives in one piece.
 pub(crate) const BURST_BYTES: usize = 20 * SEGMENT_BYTES;
 
-/// Who has an end of a connection.
+/// The owner of one end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Owner {
     /// The member in a seat, in one of its incarnations.
@@ -38,33 +39,33 @@ pub(crate) enum Owner {
     Call,
 }
 
-/// What happens on a connection; the world hands it back when its time has come.
+/// A scheduled event on a connection. The world passes it to `Wires::happen` when it is due.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Happening {
     /// The dialer's first packet arrives at a listener.
     Knock(WireId, Listener),
-    /// The dialer learns that it was let in.
+    /// The dialer learns that the connection was accepted.
     Open(WireId),
     /// The first parcel of what this side wrote is due.
     Arrive(WireId, usize),
-    /// What this side wrote was read: there is room again.
+    /// The other side has read data, so this side's window has room again.
     Room(WireId, usize),
-    /// This side hears that the connection is broken.
+    /// This side learns that the connection is broken.
     Reset(WireId, usize),
 }
 
-/// What an owner should look at.
+/// A readiness notification for the owner of a connection or a listener.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Wake {
     /// Its dialed connection is open.
     Open(WireId, Owner),
     /// Its connection can be read, written, or is broken.
     Ready(WireId, Owner),
-    /// Someone asks for a connection.
+    /// A connection is waiting to be accepted by this listener, at this place.
     Knock(WireId, Listener, usize),
 }
 
-/// What came of reading.
+/// The result of a read.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Read {
     Bytes(Bytes),
@@ -73,7 +74,7 @@ pub(crate) enum Read {
     Broken,
 }
 
-/// What came of writing.
+/// The result of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Written {
     Taken(usize),
@@ -110,7 +111,7 @@ struct Direction {
     arrived: BytesMut,
     window: usize,
     newest: u64,
-    /// Everything that was written has left by then.
+    /// The time by which all written bytes have left the sender.
     sent: u64,
     due: bool,
     finished: bool,
@@ -131,7 +132,7 @@ struct Wire {
 /// All connections of a world.
 #[derive(Debug)]
 pub(crate) struct Wires {
-    /// Which links carry, and how fast.
+    /// Which links are cut, and their latency.
     pub(crate) network: Network,
     /// Connections between members get a large window, whatever the others get.
     pub(crate) has_wide_peers: bool,
@@ -175,22 +176,22 @@ impl Wires {
         self.now
     }
 
-    /// Virtual time goes on.
+    /// Sets the current virtual time.
     pub(crate) fn advance(&mut self, now: u64) {
         self.now = now;
     }
 
-    /// What is to be handed back later.
+    /// Takes the newly scheduled events. The caller must pass each to `happen` at its time.
     pub(crate) fn take_agenda(&mut self) -> Vec<(u64, Happening)> {
         std::mem::take(&mut self.agenda)
     }
 
-    /// Who should look at what.
+    /// Takes the pending readiness notifications.
     pub(crate) fn take_wakes(&mut self) -> Vec<Wake> {
         std::mem::take(&mut self.wakes)
     }
 
-    /// A place loses its power, or has it again: what it had forgotten it answers with resets.
+    /// Turns a machine off or on. Once it is on again, it responds to its old connections with resets.
     pub(crate) fn power(&mut self, place: usize, on: bool) {
         if on {
             self.off.remove(&place);
@@ -266,7 +267,7 @@ impl Wires {
         self.agenda.push((time, happening));
     }
 
-    /// Something's time has come.
+    /// Handles an event that is due.
     pub(crate) fn happen(&mut self, happening: Happening) {
         match happening {
             Happening::Knock(wire, listener) => self.on_knock(wire, listener),
@@ -292,7 +293,7 @@ impl Wires {
         }
     }
 
-    /// A listener takes a connection in, or turns it away.
+    /// Accepts a pending connection for `taken_by`, or refuses it if that is `None`.
     pub(crate) fn answer_knock(&mut self, id: WireId, taken_by: Option<Owner>) {
         let Some(wire) = self.wires.get_mut(&id) else { return };
         if let Some(owner) = taken_by {
@@ -359,7 +360,7 @@ impl Wires {
         self.wake(id, 1 - side);
     }
 
-    /// Sees to it that the next parcel arrives.
+    /// Schedules the arrival of the next parcel, unless it is already scheduled.
     fn expect(&mut self, id: WireId, side: usize) {
         let Some(wire) = self.wires.get_mut(&id) else { return };
         let direction = &mut wire.directions[side];
@@ -380,7 +381,7 @@ impl Wires {
         direction.flight.push_back((time, parcel));
     }
 
-    /// Takes as many of the bytes as there is room for; now and then fewer.
+    /// Accepts as many bytes as the window has room for, or sometimes fewer, to simulate short writes.
     pub(crate) fn write(&mut self, id: WireId, side: usize, bytes: &[u8]) -> Written {
         let Some(wire) = self.wires.get_mut(&id) else { return Written::Broken };
         if wire.ends[side].broken {
@@ -418,12 +419,12 @@ impl Wires {
         Written::Taken(room)
     }
 
-    /// Whether this side has heard that the connection is broken.
+    /// Whether this side has learned that the connection is broken.
     pub(crate) fn is_broken(&self, id: WireId, side: usize) -> bool {
         self.wires.get(&id).is_none_or(|wire| wire.ends[side].broken)
     }
 
-    /// Whether reading gets anywhere.
+    /// Whether a read would return data, the end of the stream or an error.
     pub(crate) fn is_readable(&self, id: WireId, side: usize) -> bool {
         self.wires.get(&id).is_none_or(|wire| {
             let direction = &wire.directions[1 - side];
@@ -458,7 +459,7 @@ impl Wires {
         }
     }
 
-    /// Its process lets go of this end: with a reset if something was left unread.
+    /// Closes this end. As in TCP, unread data causes a reset.
     pub(crate) fn close(&mut self, id: WireId, side: usize) {
         let Some(wire) = self.wires.get(&id) else { return };
         if wire.open && wire.directions[1 - side].arrived.is_empty() {
@@ -469,7 +470,7 @@ impl Wires {
         }
     }
 
-    /// Its process lets go of this end with a reset, which a cut link loses.
+    /// Closes this end with a reset. The reset is lost if the link is cut.
     pub(crate) fn reset(&mut self, id: WireId, side: usize) {
         let Some(wire) = self.wires.get_mut(&id) else { return };
         wire.directions[side].flight.clear();
@@ -480,7 +481,7 @@ impl Wires {
         self.let_go(id, side, Standing::Closed);
     }
 
-    /// This end is never heard of again.
+    /// Makes this end stop responding, without a FIN or a reset.
     pub(crate) fn vanish(&mut self, id: WireId, side: usize) {
         self.let_go(id, side, Standing::Dark);
     }
@@ -493,7 +494,7 @@ impl Wires {
         }
     }
 
-    /// Something in the middle breaks it: both ends hear of it.
+    /// Resets both ends, as a middlebox might.
     pub(crate) fn cut(&mut self, id: WireId) {
         for side in [0, 1] {
             self.later(id, side, Happening::Reset(id, side));
@@ -511,8 +512,8 @@ impl Wires {
             .collect()
     }
 
-    /// Half-open connections are found out at last, as a system's keepalive does: those whose
-    /// other end says nothing any more, or has gone without its word getting through.
+    /// Breaks all half-open connections, as TCP keepalive eventually does: those whose other end is dark,
+    /// or has closed without its FIN or reset getting through.
     pub(crate) fn probe_all(&mut self) {
         let half_open: Vec<(WireId, usize)> = self
             .wires

@@ -1,4 +1,5 @@
-//! What clients ask: small keys that collide, values that never repeat; in some worlds leases and the past.
+//! Generates client requests, with few keys so that they conflict, and unique values. Some worlds add
+//! leases and reads of older revisions.
 //!
 //! Every written value carries the number of its operation, so that a checker can tell which
 //! write it came from, and whether one took effect twice.
@@ -45,7 +46,7 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// What the clients of a seed's world ask.
+    /// The request generator for a seed's world.
     #[must_use]
     pub fn new(seed: u64, swarm: &Swarm, chance: Chance) -> Self {
         let &Swarm { keys, large_ranges, large_values, .. } = swarm;
@@ -72,7 +73,7 @@ impl Workload {
         }
     }
 
-    /// The next request. Everybody knows that there was a v3 revision `newest`.
+    /// The next request. `newest` is a v3 revision that is known to exist.
     pub fn draw(&mut self, newest: i64) -> Request {
         self.newest = newest.max(1);
         let mut request = self.draw_plain();
@@ -85,7 +86,7 @@ impl Workload {
         }
     }
 
-    /// Whether some ask about leases.
+    /// Whether this workload uses leases.
     #[must_use]
     pub fn has_leases(&self) -> bool {
         self.leaseholders.is_some()
@@ -120,7 +121,7 @@ impl Workload {
         Request::Write(Body::V3(Write::Put(Put { value, ..self.put() })))
     }
 
-    /// A read that must show whatever was written before.
+    /// A linearizable read, which must reflect every earlier write.
     pub fn look(&mut self) -> Request {
         let interval = Interval::From(Bytes::from_static(b"\0"));
         let range = Range { limit: 1, ..Range::of(interval) };
