@@ -20,7 +20,7 @@ use crate::core_world::clock::Clock;
 use crate::core_world::member;
 use crate::disk::{Condition, Crash, Disk};
 
-/// A cluster that takes more turns in a row spins.
+/// A cluster that stays busy for this many turns in a row is considered to be in a busy loop.
 const TURNS_MAX: usize = 5_000;
 
 pub(super) struct Member {

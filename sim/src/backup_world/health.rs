@@ -11,9 +11,9 @@ use super::{BackupWorld, SECOND};
 use crate::chance::nanos;
 use crate::check::{Rule, Verdict, Violation};
 
-/// For an election, a takeover and a first full backup.
+/// The time allowed for an election, a takeover of the backup and a first full backup.
 const TAKEOVER_TIME: u64 = 8 * SECOND;
-/// To verify one piece, with the pause after it.
+/// The time allowed to verify one piece, including the pause after it.
 const READ_TIME: u64 = SECOND / 50;
 
 fn is_working(progress: &Progress) -> bool {
@@ -96,7 +96,7 @@ impl BackupWorld {
     fn check_window(&mut self, number: usize, progress: &Progress) -> Verdict {
         let (model, is_plain) = (&self.model, self.is_plain_succession());
         let is_kept = |write: &&Write| {
-            // Without its notes, a new leader cannot know what the target has had.
+            // If `.meta` files were lost, a new leader cannot know what the target used to hold.
             let is_known = !model.has_lost_notes() && !model.has_twin(number)
                 || write.logged_in == progress.series
                     && !model.has_wrong_clocks
@@ -125,8 +125,8 @@ impl BackupWorld {
         Ok(())
     }
 
-    /// A restore must include this revision. It may refuse only a time after a wrong clock, and the end
-    /// of a child without writes.
+    /// Requires a restore to include this revision. Only two refusals are allowed: a time goal after a
+    /// wrong clock, and the end of a child history that has no writes.
     fn demand(&mut self, goal: Goal, series: Option<Series>, revision: i64) -> Verdict {
         let mut request = Request::new(goal);
         request.series = series.map(|series| series.to_string());
@@ -138,7 +138,8 @@ impl BackupWorld {
                 let mut writes = self.model.histories[*number].all_writes();
                 let is_late =
                     |it: &Write| (revision..=*found).contains(&it.revision) && it.stamp > time;
-                // A child's clock may lag into its ancestor's life. That time rightly means the ancestor.
+                // A child history's slow clock can stamp a write with a time at which its ancestor still
+                // ran. Restoring the ancestor is then correct.
                 let mut later =
                     self.model.histories[*number + 1..].iter().flat_map(|it| &it.writes);
                 let is_ancestor = self.model.has_wrong_clocks
@@ -172,7 +173,8 @@ impl BackupWorld {
             Vec::from_iter(own.flat_map(|(series, _)| catalog.files_of(*series)))
         };
         let days = self.settings.safeguards.retention.days;
-        // Wrong clocks invent days. A daily backup is dated by the last heartbeat of each term since.
+        // Wrong clocks add calendar days, and so daily backups. To date a daily backup, the last heartbeat
+        // of each later term is kept.
         let fulls = 3 + days * if self.model.has_wrong_clocks { 12 } else { 1 };
         let term = self.clusters[number].replicas().map(|it| it.raft().term().0).max();
         let most = 12 + 7 * fulls + days * 3 * term.unwrap_or(0) as usize;

@@ -8,7 +8,7 @@ use quorra_core::store::{State, v2};
 
 use crate::chance::Chance;
 
-/// No run is as long, in seconds.
+/// A lease TTL in seconds that is longer than any run.
 const TTL: u64 = 1_000_000;
 
 /// Each has a random name, and is never deleted.

@@ -85,7 +85,7 @@ pub(crate) struct BackupWorld {
     /// So many full backups in 1,000 are damaged right after their upload.
     damage_rate: u64,
     now: u64,
-    /// Each has the number of its history in the model.
+    /// The clusters, with the same indexes as their histories in the model.
     clusters: Vec<Cluster>,
     target: Target,
     /// What a member with a wrong `--backup-to` writes to.

@@ -52,7 +52,7 @@ pub(super) struct History {
     /// The writes of its ancestors that it has begun with.
     pub(super) inherited: Vec<Write>,
     pub(super) writes: Vec<Write>,
-    /// Each with the entry that has created it, or zero if it came with a restore.
+    /// Each item with the index of the entry that created it, or zero if it came from a restore.
     pub(super) items: Vec<(Index, Item)>,
     pub(super) revision: i64,
     pub(super) applied: Index,

@@ -146,7 +146,8 @@ impl BackupWorld {
     /// Restarts the first member with a wrong flag.
     fn misconfigure(&mut self, number: usize) -> Verdict {
         let (mut flags, cluster) = (self.right_flags(), &mut self.clusters[number]);
-        // A key that all members have is no wrong key.
+        // A wrong key is only detectable if a backup is already encrypted and other members have the right
+        // key.
         let can_tell =
             self.model.histories[number].encrypted.is_some() && cluster.members.len() > 1;
         match self.chance.index(5) {
@@ -161,7 +162,7 @@ impl BackupWorld {
         self.clusters[number].start(self.now)
     }
 
-    /// The target damages or loses an object, or expires all up to its age.
+    /// Damages or loses one object, or loses it and all older ones, as an expiry rule would.
     fn harm_target(&mut self) {
         let (objects, loses_notes) = (&mut self.target.objects, self.hazards.lost_notes);
         let exposed = objects.keys().filter(|name| loses_notes || !name.ends_with(".meta"));

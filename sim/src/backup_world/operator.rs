@@ -14,7 +14,7 @@ use crate::check::{Rule, Verdict};
 use crate::core_world::{identity, member};
 use crate::restore;
 
-/// A restored cluster begins so far above every revision in the target.
+/// The gap between the highest revision in the target and the first revision of a restored cluster.
 const REVISION_STEP: i64 = 1_000_000;
 
 impl BackupWorld {

@@ -13,7 +13,7 @@ use super::{BackupWorld, SECOND};
 use crate::check::{Rule, Under, Verdict, Violation, require};
 use crate::core_world::clock::Clock;
 
-/// What a right clock shows at a true time.
+/// What a correct wall clock shows at this virtual time.
 fn wall(time: u64) -> WallTime {
     Clock::new(1_000).read(time).wall
 }

@@ -5,7 +5,8 @@ use quorra_core::backup::{Goal, Request};
 use super::{BackupWorld, SECOND};
 use crate::check::{Rule, Verdict};
 
-/// For the next upload, a takeover and a full backup. It is less than any interval of full backups.
+/// The time allowed for the next upload, a takeover and a full backup. It is shorter than any interval
+/// between scheduled full backups.
 const ROTATION_TIME: u64 = 3 * SECOND / 2;
 const ELECTION_TIME: u64 = 8 * SECOND;
 

@@ -12,7 +12,8 @@ use crate::check::{Rule, Verdict};
 
 /// The shortest pause before a failed task is repeated.
 const RETRY_PAUSE: u64 = SECOND / 4;
-/// The log, a full backup, an audit and a verification can fail at once, and a request repeats them.
+/// The most failures allowed within `RETRY_PAUSE`: a log upload, a full backup, an audit and a verification
+/// can fail together, and a backup request repeats them.
 const FAILURES_MAX: usize = 8;
 /// How late a task may be, if leadership is transferred when it is due.
 const SLACK: u64 = SECOND / 2;
@@ -97,7 +98,7 @@ impl BackupWorld {
         let fulls = times(&|it| it.kind == Kind::Full);
         let is_asked = fulls.first().is_some_and(|first| *first < SLACK);
         Rule::BackupSchedule.require(is_asked, || format!("c{number} ignores the request"))?;
-        // One that was due may have begun just before the request.
+        // A scheduled full backup may have begun just before the requested one.
         let skipped = usize::from(fulls.get(1).is_some_and(|second| *second < SLACK));
         // The new leader repeats a full backup that had not reached the target when it took over.
         let of_old_leader = times(&|it| it.kind == Kind::Full && it.seat == leader);
@@ -116,7 +117,8 @@ impl BackupWorld {
     }
 }
 
-/// Tasks have begun at these times before `end`. So many of them may be early.
+/// Checks that the start `times` of tasks are about `interval` apart until `end`. At most `early` gaps may
+/// be too short.
 fn check_pace(what: &str, times: &[u64], (interval, end): (u64, u64), early: usize) -> Verdict {
     let gaps = |times: &[u64]| Vec::from_iter(times.windows(2).map(|it| it[1].abs_diff(it[0])));
     let is_late = gaps(&[&[0], times, &[end]].concat()).iter().any(|gap| *gap > interval + SLACK);

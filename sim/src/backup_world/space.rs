@@ -6,7 +6,7 @@ use quorra_core::replica::Request;
 use super::{BackupWorld, SECOND, STEP};
 use crate::check::{Rule, Verdict};
 
-/// For a failed upload, and the audits after it.
+/// The time allowed for a failed upload and the audits after it.
 const PATIENCE: u64 = 10 * SECOND;
 
 impl BackupWorld {

@@ -26,8 +26,8 @@ causes! {
     Pause,
     /// One of its links is cut or delayed, or a connection is reset or refused.
     Link,
-    /// For the whole time of faults, the network loses packets or has little bandwidth, or it or all disks
-    /// are slow in relation to the election timeout. A symptom with no other cause counts as excused.
+    /// Poor conditions throughout the fault phase: packet loss, low bandwidth, or network or disk latency
+    /// that is high for the election timeout. A symptom with no other cause counts as excused.
     Weather,
     /// Its network or its disk is slow enough to be reported, which explains no timeout or election.
     Latency,

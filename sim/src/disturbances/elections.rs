@@ -23,7 +23,7 @@ const CAMPAIGN: Need<'_> = Need {
 
 /// A leader transfers leadership to a voter that reaches more members.
 const PLACEMENT: Need<'_> = Need { causes: &[(Scope::Listed, DELAYS)], ..CAMPAIGN };
-/// Or to one that seems much closer to them.
+/// A leader also transfers leadership to a voter that seems to have much lower latency to the members.
 const DISTANCE: Need<'_> =
     Need { causes: &[(Scope::Own, &[Cause::Drift, Cause::Latency])], ..CAMPAIGN };
 

@@ -24,7 +24,7 @@ pub(crate) use survey::{after_turn, survey, survey_if_due};
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Scope {
     Own,
-    /// The member, a recent leader, or so many voters that the others are no quorum.
+    /// The member, a recent leader, or enough voters that the rest have no quorum.
     Service,
     /// The member, or one in its member list.
     Listed,
@@ -64,7 +64,7 @@ struct Record {
 #[derive(Debug, Default)]
 pub(crate) struct Disturbances {
     records: BTreeMap<usize, Record>,
-    /// By history.
+    /// The elections of each history.
     elections: BTreeMap<usize, elections::Elections>,
     surveyed_at: u64,
 }
@@ -143,7 +143,7 @@ fn find_cause(world: &mut impl World, symptom: (usize, u64), need: &Need<'_>) ->
     }
 }
 
-/// Whether there is such a cause.
+/// Whether any disturbance, including `Weather`, meets this need.
 pub(crate) fn has_cause(world: &mut impl World, symptom: (usize, u64), need: &Need<'_>) -> bool {
     find_cause(world, symptom, need) != Found::Nothing
 }

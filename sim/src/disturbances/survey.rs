@@ -16,7 +16,7 @@ use crate::world::{Seat, Stage, World};
 
 /// The time between two surveys. There is also one at the start and the end of each fault.
 const INTERVAL: u64 = 50 * MILLISECOND;
-/// Up to these times, a disk and a network are fast.
+/// The highest disk latency and network delay that still count as fast.
 const FAST_SYNC: Duration = Duration::from_millis(2);
 const FAST_DELAY: Duration = Duration::from_millis(10);
 /// More than any request adds to the store.
@@ -30,7 +30,7 @@ pub(super) struct Progress {
     applied: Index,
     /// How many voters and learners it knew.
     members: (usize, usize),
-    /// What explains it if the member is behind at the next survey.
+    /// The cause to record if the member has replication lag at the next survey.
     lag_cause: Option<Cause>,
 }
 
@@ -42,7 +42,7 @@ pub(crate) fn survey_if_due(world: &mut impl World) {
     }
 }
 
-/// Records all that disturbs any member now.
+/// Records the current disturbances of every member.
 pub(crate) fn survey(world: &mut impl World) {
     for seat in 0..world.replicas().count() {
         let mut causes = world.stage().disturbances.of(seat).lasting;

@@ -24,7 +24,7 @@ pub(super) struct Backups {
     targets: BTreeMap<usize, Target>,
     /// The key file of all members.
     keys: Vec<Key>,
-    /// While faults strike, targets run full and refuse deletions.
+    /// Whether targets sometimes fill up or refuse deletions while faults strike.
     are_tight: bool,
     chance: Chance,
 }
@@ -57,7 +57,7 @@ impl Backups {
         }
     }
 
-    /// Now and then, the targets run full, refuse all deletions, or recover.
+    /// At random, fills the targets, makes them refuse all deletions, or lifts both limits.
     fn vary_limits(&mut self) {
         match self.chance.index(16) {
             0 | 1 => self.fill(),
@@ -104,12 +104,12 @@ impl Fleet {
             (full_interval, window);
     }
 
-    /// While faults strike, targets will run full and refuse deletions.
+    /// Makes targets sometimes fill up or refuse deletions while faults strike.
     pub(crate) fn tighten_backup_targets(&mut self) {
         self.backups.iter_mut().for_each(|it| it.are_tight = true);
     }
 
-    /// The same at once, until the faults end.
+    /// Fills every target now, and protects one piece in each from deletion, until the faults end.
     pub(crate) fn fill_backup_targets(&mut self) {
         self.backups.iter_mut().for_each(Backups::fill);
     }

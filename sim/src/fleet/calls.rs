@@ -84,7 +84,7 @@ impl Reply {
         lock(&self.0).result.take().unwrap_or(Err(Failure::TimedOut))
     }
 
-    /// The same for a unary gRPC call.
+    /// Like `take`, but decodes the response of a unary gRPC call.
     pub(crate) fn message<M: prost::Message + Default>(self) -> Result<M, Failure> {
         let message = self.take()?.messages()?.pop().ok_or(Failure::Broken)?;
         Ok(M::decode(message).expect("a member sends valid messages"))

@@ -111,7 +111,8 @@ pub(crate) async fn await_health(workload: &mut impl Waiting, seat: usize) -> Ve
         .broken(&format!("all members run, and m{seat} never reports a healthy cluster")))
 }
 
-/// Deletes the oldest set-aside state of a member that their limit blocks. False if there is no such member.
+/// Finds a member whose repair is blocked by the limit on set-aside states, and deletes its oldest one.
+/// Returns false if there is no such member.
 pub(crate) fn unblock_repair(fleet: &mut Fleet) -> bool {
     let blocked = fleet.machines.iter().position(|it| {
         it.replica().is_some_and(|replica| replica.repair_obstacle().is_some())

@@ -1,4 +1,5 @@
-//! One member of a healthy cluster ends, and the clients of the others must not notice.
+//! Failover drills: one member of a healthy cluster stops or crashes, and writes at the others must
+//! succeed.
 
 use quorra_core::raft::Term;
 use quorra_net::proto::PutRequest;
@@ -11,7 +12,7 @@ use crate::check::{Rule, Verdict};
 use crate::disk::Crash;
 use crate::world::{World, processes};
 
-/// The writes of one drill. The member ends after half of them.
+/// The number of writes in one drill. The member goes down after half of them.
 const WRITES: usize = 6;
 
 /// The leader and its term, if all machines run and follow it.
@@ -29,7 +30,8 @@ fn agreed_leader(fleet: &Fleet) -> Option<(usize, Term)> {
     agree.then(|| (seat, leader.raft().term()))
 }
 
-/// Ends a follower, and later the leader. The machines must be the voters of one cluster, without faults.
+/// Takes down a follower, and later the leader. The machines must be the voters of one cluster, without
+/// faults.
 pub(crate) async fn run(workload: &mut impl Waiting) -> Verdict {
     let fleet = workload.fleet();
     if fleet.machines.len() < 3 || !fleet.swarm.knobs.pre_vote || fleet.lacks_a_disk() {

@@ -18,7 +18,8 @@ use crate::world::{self, Planned, Seat, Signal, Stage, World, nemesis, processes
 
 /// The simulated `--memory-limit`.
 const MEMORY_BYTES_MAX: u64 = 1 << 30;
-/// A disk may be lost while this many vote: the others are still a quorum, and can replace it.
+/// The fewest voters with which a disk may be lost: the others still have quorum, and can replace the
+/// member.
 const VOTERS_MIN: usize = 3;
 
 impl Fleet {
@@ -33,7 +34,7 @@ impl Fleet {
         nemesis::end(self);
     }
 
-    /// Says whether an activity is under way.
+    /// Marks an activity as running or finished. When it begins, the seed's `AIMED` faults are scheduled.
     pub(crate) fn set_activity(&mut self, activity: Activity, is_on: bool) {
         if !is_on {
             self.activities.remove(&activity);
@@ -45,7 +46,7 @@ impl Fleet {
         }
     }
 
-    /// Counts that the current activities have met this.
+    /// Records for coverage that this hazard has coincided with every running activity.
     pub(super) fn meet(&mut self, hazard: Hazard) {
         self.activities.iter().for_each(|activity| self.trace.coverage.meet(*activity, hazard));
     }
@@ -209,8 +210,10 @@ impl World for Fleet {
         }
     }
 
-    /// A change of the voters counts for each of them once it has applied it. Of two that are
-    /// joined by a third, the one that has not heard of it yet still needs the vote of the other.
+    /// Whether the cluster survives the loss of this member's disk.
+    ///
+    /// All voters must have applied the same membership: when two voters grow to three, one that has not
+    /// applied the change still needs the other's vote.
     fn can_spare(&self, seat: usize) -> bool {
         let is_member = self.machines[seat].replica().is_some_and(|it| it.member().is_some());
         let voters = self.machines[seat].voters();
@@ -223,7 +226,7 @@ impl World for Fleet {
             && !self.lacks_a_disk()
     }
 
-    /// Only where no operator is at work.
+    /// Only an initial member's directory is rolled back, and only if no operator changes the membership.
     fn can_roll_back(&self, seat: usize) -> bool {
         !self.machines[seat].founders.is_empty() && !self.swarm.draws(Fault::Membership)
     }

@@ -25,11 +25,11 @@ const REPEATABLE: [&str; 4] = ["/Range", "/LeaseGrant", "/LeaseRevoke", "/LeaseT
 const STREAMS: [&str; 2] = ["/Watch", "/LeaseKeepAlive"];
 const UNSENT: [&str; 2] = ["there is no address available", "there is no connection available"];
 
-/// One call of the program, with all its attempts. Times are in nanoseconds.
+/// One call by the application, with all its attempts. Times are in nanoseconds.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct GoCall {
-    /// When the program made it.
+    /// When the application made the call.
     pub began: u64,
     /// When and how it ended.
     pub end: Option<(u64, Result<(), Failure>)>,
@@ -40,7 +40,7 @@ pub struct GoCall {
     method: &'static str,
     request: Vec<u8>,
     deadline: u64,
-    /// None while an attempt is open.
+    /// When the next attempt is due. `None` while an attempt is in flight, and after the call has ended.
     send_at: Option<u64>,
 }
 
@@ -86,7 +86,7 @@ impl Connection {
 pub struct GoClient {
     connections: Vec<Connection>,
     next: usize,
-    /// In the order in which they were made.
+    /// All calls, in the order in which they were made.
     pub calls: Vec<GoCall>,
 }
 

@@ -30,7 +30,7 @@ struct History {
 /// See the module.
 #[derive(Default)]
 pub(crate) struct Histories {
-    /// A new data directory need not belong to the first history.
+    /// Whether there may be several histories, so that a new data directory need not belong to the first.
     pub(crate) has_forked: bool,
     /// No directory gets a history.
     are_ignored: bool,

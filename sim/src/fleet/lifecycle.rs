@@ -31,7 +31,7 @@ pub(crate) enum Launch {
     MovedAside(Box<Disk>),
     /// It has taken this step, perhaps only in part. A new directory has these IDs.
     Took(Step, Option<Bootstrap>),
-    /// The process exits, and its disk is not to blame.
+    /// The start procedure has refused to start, for a reason other than a disk error.
     Refused(Refusal<StartError>),
     Running {
         is_forced: bool,
@@ -153,7 +153,7 @@ impl Fleet {
         }
     }
 
-    /// Returns no replica if the disk or the log rightly ends the start.
+    /// Runs the recovery. Returns `None` if the state of the disk or the log justifies a failed start.
     fn recover(
         &mut self,
         seat: usize,

@@ -40,7 +40,8 @@ pub(crate) struct Flags {
     pub(crate) backup_target: usize,
     /// A supervisor restarts the process whenever it ends.
     pub(crate) is_supervised: bool,
-    /// The workload gives each start its flags, and its way to the other members.
+    /// Whether the workload supplies the flags of each start, and the environment that reaches other
+    /// members.
     pub(crate) decides_start: bool,
     /// The jobs that the workload performs.
     pub(crate) delegates: fn(&Job) -> bool,
@@ -65,7 +66,7 @@ pub(crate) struct Machine {
     pub(crate) history: Option<usize>,
     /// It rises with each start.
     pub(crate) incarnation: u64,
-    /// How far its log went at the last start.
+    /// The last index of its log at its latest start.
     pub(crate) recovered: Index,
     pub(crate) process: Option<Process>,
     pub(crate) starting: Option<Starting>,
@@ -77,7 +78,7 @@ pub(crate) struct Machine {
     pub(crate) voters: BTreeSet<MemberId>,
     /// The lanes of its disk that hang, and the writes that would have completed.
     pub(super) hung: (&'static [Lane], Vec<Planned>),
-    /// A copy of a disk has its original's member ID, so its syncs are recorded apart.
+    /// Set if the disk is a copy. A copy has its original's member ID, so its syncs are tracked separately.
     pub(super) as_copy: Option<Shared>,
 }
 

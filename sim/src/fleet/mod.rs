@@ -83,7 +83,7 @@ enum Event {
     ReadDone(usize, u64, ReadId, DiskRead),
     RecordDone(usize, u64),
     JobDone(usize, u64, JobId, Box<JobResult>),
-    /// A task reaches the backup target. Its member had that history.
+    /// A backup task reaches its target.
     Backup(usize, u64, JobId, Box<Upload>),
     Wire(Happening),
     Timer(usize, u64),
@@ -154,9 +154,9 @@ pub(crate) struct Fleet {
     pub(crate) shared: Shared,
     pub(crate) chance: Chance,
     pub(crate) trace: Trace,
-    /// Faults strike.
+    /// Whether faults are currently being injected.
     pub(crate) troubled: bool,
-    /// Network faults also reach so many places after those of the machines.
+    /// How many network locations for clients follow those of the machines. Network faults affect them too.
     pub(crate) client_places: usize,
     /// While faults strike, running members refuse so many connections in 1,000.
     pub(crate) refused_per_mille: u64,

@@ -23,7 +23,8 @@ impl Preconditions {
         self.best.contains_key(&id)
     }
 
-    /// After a fork, a member may have run without being counted for this history.
+    /// Checks any promotion or level raise that this member is the first to apply. After a fork, unknown
+    /// members are excused: they may have run without being counted for this history.
     pub(super) fn observe(&mut self, replica: &Replica, has_forked: bool) -> Verdict {
         let shown = (replica.levels().supported(), replica.raft().last().index);
         let best = self.best.entry(replica.id()).or_insert(shown);

@@ -20,15 +20,15 @@ use crate::world::Handicap;
 const RECEIVED_BYTES_MAX: usize = 64 << 10;
 /// How long a closed connection is kept for the other side to finish reading.
 const LINGER: u64 = 500_000_000;
-/// More than this never waits for one reader: some answers, and the windows of HTTP/2.
+/// The limit on buffered output for one connection. It allows for a few responses and the HTTP/2 windows.
 const OUTPUT_BYTES_MAX: usize = 40 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Open,
-    /// The host has let go; its output is still written.
+    /// The host has closed the connection, and its remaining output is still being written.
     Closing,
-    /// All is written; what still comes is read and dropped.
+    /// All output is written. Further input is read and discarded.
     Lingering,
 }
 
@@ -46,7 +46,7 @@ struct Socket {
 /// A running member.
 pub(crate) struct Process {
     pub(crate) host: Host,
-    /// Told to the host in the next turn, before clients are.
+    /// Inputs that the host gets in its next turn, before any data from clients.
     pub(crate) inputs: Vec<Input<'static>>,
     /// When its next turn is due.
     pub(crate) turn: Option<u64>,
@@ -108,7 +108,7 @@ impl Process {
         self.named.insert(wire, connection);
     }
 
-    /// Something can be done on a connection, or it is broken.
+    /// Handles a connection that has become readable, writable or broken.
     pub(crate) fn ready(&mut self, wire: WireId, wires: &mut Wires) {
         if let Some(connection) = self.dialing.remove(&wire) {
             wires.close(wire, 0);
@@ -130,7 +130,7 @@ impl Process {
         !self.ready.is_empty() || !self.inputs.is_empty()
     }
 
-    /// A connection of a client that is open.
+    /// The connection of any one client, if there is one.
     pub(crate) fn client(&self) -> Option<WireId> {
         self.sockets.values().find(|socket| !socket.peer).map(|socket| socket.wire)
     }
@@ -159,7 +159,7 @@ pub(crate) struct Turn<'a> {
 }
 
 impl Turn<'_> {
-    /// Takes in what came, up to the flush.
+    /// Gives the host its pending inputs and the flush, then closes connections whose linger time is over.
     pub(crate) fn gather(&mut self) -> Verdict {
         turn::gather(self, self.now)?;
         self.end_lingering();
@@ -238,7 +238,7 @@ impl Turn<'_> {
         }
     }
 
-    /// Carries out what concerns connections that exist.
+    /// Performs a write, pause or close on an existing connection, and ignores other actions.
     pub(crate) fn perform(&mut self, action: &Action) -> Verdict {
         match action {
             Action::Write(id) => self.send(*id)?,
@@ -335,7 +335,7 @@ impl Driver for Turn<'_> {
         }
     }
 
-    /// A turn takes no time; now and then it does.
+    /// Virtual time stands still during a turn, so the turn's deadline is reported as passed at random.
     fn is_before(&mut self, _time: Instant) -> bool {
         !self.chance.per_mille(20)
     }

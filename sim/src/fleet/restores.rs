@@ -70,7 +70,7 @@ impl Drill<'_> {
         let full = pieces().filter(|it| it.taken().is_some()).map(|it| it.end.index).max();
         let mut logs = Vec::from_iter(pieces().filter(|it| Some(it.end.index) > full));
         logs.sort_by_key(|it| it.end.index);
-        // The target may have no trace of its last piece.
+        // The last piece is spared, because the target may hold no evidence that it existed.
         let [earlier @ .., _] = &logs[..] else { return Ok(()) };
         if earlier.is_empty() {
             return Ok(());

@@ -43,7 +43,7 @@ pub(super) struct Exchange {
     pub(super) log: Vec<String>,
     /// The IDs of a new directory.
     pub(super) first: Option<Bootstrap>,
-    /// The fleet runs it, with its checks.
+    /// A recovery that the procedure has requested. The fleet runs it, so that it can apply its checks.
     pub(super) recovery: Option<(Step, Recovery)>,
     pub(super) recovered: Option<Box<Replica>>,
 }

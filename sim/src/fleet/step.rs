@@ -1,4 +1,4 @@
-//! The traffic of a fleet, as its trace tells it.
+//! The trace steps for a fleet's network traffic.
 
 use std::fmt;
 

@@ -15,7 +15,7 @@ use crate::disturbances::Cause;
 use crate::wires::{Owner, WireId, Wires};
 use crate::world::{Step, World, disks, processes};
 
-/// More actions than this from one turn are work without bound.
+/// A turn with this many actions counts as unbounded work.
 const ACTIONS_MAX: usize = 20_000;
 
 impl Fleet {
@@ -97,7 +97,8 @@ impl Fleet {
         wire
     }
 
-    /// Gives a host its inputs. Returns false if the turn that was planned for that time is void.
+    /// Gives a host its inputs. Returns false if the planned turn is stale, or the process is paused or
+    /// down.
     pub(super) fn begin_turn(
         &mut self,
         seat: usize,

@@ -9,15 +9,15 @@ use crate::tasks::{self, Scheduler};
 
 /// See the module. The fleet must tick.
 pub(crate) trait Waiting: Workload {
-    /// The least time between two looks at a condition.
+    /// The minimum time between two evaluations of a wait condition.
     const LOOK_INTERVAL: u64 = MILLISECOND;
 
-    /// None if it has no other tasks.
+    /// The scheduler of the workload's other tasks, if it has any.
     fn scheduler(&self) -> Option<&Scheduler> {
         None
     }
 
-    /// Takes what its tasks have left for it.
+    /// Handles the requests and reports that the workload's tasks have queued.
     fn take_mail(&mut self) -> Verdict {
         Ok(())
     }

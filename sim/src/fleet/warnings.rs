@@ -1,4 +1,4 @@
-//! A member may warn only if there is something to warn of.
+//! Checks that every warning or error in a member's log is explained by a disturbance.
 
 use quorra_net::host::Level;
 
@@ -12,7 +12,7 @@ use crate::disturbances::Cause::{
 use crate::disturbances::Scope::{Any, Listed, Own, Service};
 use crate::disturbances::{self, Cause, DELAYS, Need, Scope};
 
-/// Parts of warnings, how many seconds they may come late, and the causes of which they need one.
+/// Substrings that identify a warning, how many seconds it may lag, and the causes that can explain it.
 type Row = (&'static [&'static str], u64, &'static [(Scope, &'static [Cause])]);
 
 /// The first row that matches counts.

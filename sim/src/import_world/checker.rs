@@ -14,9 +14,9 @@ use super::response::{Promise, Response};
 use super::{Deployment, ORIGINAL, SECOND};
 use crate::check::{Rule, Verdict};
 
-/// Within this time a lost fence is raised, a late one is removed, and users follow.
+/// The time limit for raising a lost fence again, removing one that arrived late, and copying user changes.
 pub(super) const BOUND: u64 = 5 * SECOND;
-/// The same for passwords, which need a snapshot.
+/// The time limit for copying password changes, which needs a snapshot of the source.
 pub(super) const PASSWORD_BOUND: u64 = 60 * SECOND;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -248,8 +248,9 @@ impl Checker {
                 })?;
             }
             Response::Holds(promise) => {
-                // A deleted cluster, or one that has replaced the source, binds no import. The holder that relied
-                // on it may have lost the lock.
+                // An import need not honor a lease that was confirmed by a deleted cluster, or by one that
+                // has replaced the source. A holder that relied on such a confirmation may have lost the
+                // lock.
                 let binds =
                     |by| by == ORIGINAL || self.views.get(&by).is_some_and(|it| it.phase.is_some());
                 let is_unbroken = self.promises.get(&promise.lease).is_none_or(|it| binds(it.by));

@@ -87,7 +87,7 @@ impl ImportWorld {
         self.troubled_until = self.troubled_until.max(self.fleet.now + time);
     }
 
-    /// From when on the faults so far excuse no delay.
+    /// The time from which past faults no longer excuse a delay.
     pub(super) fn calm_from(&self) -> u64 {
         self.troubled_until.max(self.calls.delayed_at) + RECOVERY
     }
@@ -148,7 +148,8 @@ impl Workload for ImportWorld {
                 self.importers.remove(&at).into_iter().for_each(|(mut node, _)| node.restart());
                 self.trouble(0);
             }
-            // What begins just before these faults end is slow as well.
+            // An operation that begins just before such a fault ends is still slow, so allow twice the
+            // time.
             News::Struck(Fault::SlowLink | Fault::SlowDisk | Fault::AllDisksSlow) => {
                 self.trouble(2 * OUTAGE);
             }

@@ -118,7 +118,8 @@ impl ImportWorld {
         })
     }
 
-    /// The source falls silent while it still renews leases. Then it is stopped, and the watch is ended.
+    /// Cuts the import off from the source, which still renews leases. Then stops the source, and sends
+    /// `force-end-watch`.
     async fn stop_source(&mut self) -> Verdict {
         self.separate(PATIENCE);
         self.wait(BOUND + SECOND).await?;

@@ -72,7 +72,8 @@ pub(crate) struct ImportWorld {
     importers: BTreeMap<usize, (Node, Jobs)>,
     /// How many answers of those drivers have reached their members.
     driver_turns: u64,
-    /// A driver has a thread of its own, so commands can be applied between its turns.
+    /// The longest delay of a driver's response. In production the driver has its own thread, so commands
+    /// can be applied between its turns.
     job_delay_max: u64,
     checker: Checker,
     source: Range<usize>,
@@ -156,7 +157,7 @@ impl ImportWorld {
         Ok(lock(&slot).take().expect("every call has a time limit"))
     }
 
-    /// Those of the source and of the copy.
+    /// The machines of the source and of the copy.
     fn machines(&self) -> Vec<usize> {
         self.source.clone().chain(self.copy.clone()).collect()
     }

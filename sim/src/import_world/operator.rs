@@ -237,7 +237,7 @@ impl ImportWorld {
         Ok(())
     }
 
-    /// Waits until `finish` has taken some turns or sent some requests, before the fence or behind it.
+    /// Waits until `finish` has reached a random step, before or after it raises the fence.
     pub(super) async fn await_any_step(&mut self) -> Verdict {
         if self.chance.per_mille(700) {
             self.wait_until(SECOND, |it| !it.checker.source().alarms.is_empty()).await?;
@@ -250,7 +250,7 @@ impl ImportWorld {
         self.wait_until(SECOND, |it| it.calls.importer_requests >= count).await.map(drop)
     }
 
-    /// Begins it, and does not wait for the result.
+    /// Starts an operator action without waiting for its result.
     pub(super) fn act(&mut self, act: Act) -> Verdict {
         self.note(&format!("the operator acts: {act:?}"));
         let source = SOURCE + self.chance.index(self.source.len());

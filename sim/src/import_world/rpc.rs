@@ -243,7 +243,7 @@ fn fence_action(call: &Call) -> Option<i32> {
 #[derive(Default)]
 struct OpenCall {
     stream: Stream,
-    /// Until then it stays open without a reader.
+    /// The call is not canceled before this time, even if its task has stopped reading.
     kept_until: u64,
     loses_response: bool,
     status: u16,

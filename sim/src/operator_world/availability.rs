@@ -60,7 +60,7 @@ impl OperatorWorld {
                     .parents
                     .values()
                     .any(|it| Some(*it) == self.services[at].history);
-            // A pause has its exceptions, but only the operator may end a history.
+            // The exceptions only excuse a pause. Yielding permanently requires an action by the operator.
             let has_stopped = self.fleet.machines[at].record.has_yielded();
             let is_excused =
                 is_replaced || !has_stopped && now < self.availability.excused_until[at];
@@ -79,7 +79,7 @@ impl OperatorWorld {
         same.filter_map(|it| Some((it, self.fleet.machines[it].replica()?.id())))
     }
 
-    /// Whether a quorum of this member's voters runs its history, on machines that count.
+    /// Whether a quorum of this member's voters runs its history, on machines for which `counts` is true.
     pub(super) fn runs_with_quorum(&self, at: usize, counts: impl Fn(usize) -> bool) -> bool {
         let voters = self.fleet.machines[at].voters();
         let runs = |voter: &&MemberId| self.side_of(at).any(|(it, id)| id == **voter && counts(it));

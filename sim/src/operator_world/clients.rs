@@ -31,7 +31,7 @@ pub(super) enum Response {
 impl OperatorWorld {
     pub(super) fn start_clients(&mut self) {
         let mut node = self.scheduler.node();
-        // One more only reads, so that it is not held up where writes time out.
+        // Client 0 only reads, so that it is not held up where writes time out.
         for client in 0..=self.fleet.swarm.clients.max(1) {
             let link = self.mailbox.link(CLIENTS, Intent::Nothing);
             let (chance, pause_max) = (self.fleet.chance.fork(), self.fleet.swarm.think_max);

@@ -97,7 +97,8 @@ impl OperatorWorld {
         }
     }
 
-    /// After a split, a command may reach any history that runs. It must do only what all of them need.
+    /// After a split, a command may reach any running history. It is therefore only required to remove the
+    /// members on which all of them agree.
     pub(super) fn limit_commands_to(&mut self, at: usize) {
         let replica = self.fleet.machines[at].replica();
         let Some(replica) = replica.filter(|it| self.ledger.has_split && it.has_joined()) else {

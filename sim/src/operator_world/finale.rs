@@ -118,7 +118,7 @@ impl OperatorWorld {
 
     /// Forces a new cluster on a member while all are stopped. It refuses if its log does not list it.
     async fn force(&mut self, at: usize) -> Verdict {
-        // After a start without the flag, the next one does not count as left on.
+        // Start without the flag first, so that the forced start is not taken for a flag that was left on.
         for forces in [false, true] {
             self.disable(at);
             self.services[at].history_flags.forces = forces;
@@ -146,7 +146,7 @@ impl OperatorWorld {
         listed.collect()
     }
 
-    /// Whether the machine runs a voter that knows so itself.
+    /// Whether the machine runs a voter, according to both its own member list and the leader's.
     pub(crate) fn votes(&self, at: usize) -> bool {
         let own = self.fleet.machines[at].replica().and_then(|replica| replica.member());
         own.is_some_and(|own| !own.is_learner && !own.name.is_empty())

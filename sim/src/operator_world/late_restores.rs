@@ -31,7 +31,8 @@ impl LateRestores {
         self.restored[at] = restored;
     }
 
-    /// `is_named` says that the member runs with `--join-history`, or with a version that has no histories.
+    /// Checks the first history that a restored member accepts. `is_named` waives the check: the member
+    /// runs with `--join-history`, or with a version that has no histories.
     pub(super) fn observe(
         &mut self,
         now: u64,

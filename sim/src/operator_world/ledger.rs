@@ -61,9 +61,10 @@ struct Applied {
 struct Directory {
     /// Every write that it has applied, in order.
     writes: Vec<WriteId>,
-    /// When the restore or the forced start began that made it. It inherits earlier writes.
+    /// The start time of the restore or forced start that created this directory. Earlier writes are
+    /// inherited.
     branched: Option<u64>,
-    /// Since when it belongs to its history: that time, or when it applied its first write.
+    /// When the directory joined its history: at `branched`, or else when it applied its first write.
     since: Option<u64>,
     /// With `--bootstrap-requires-all-members`: the listed machines that held data when its first
     /// start began, and their `since`.
@@ -224,7 +225,7 @@ impl Ledger {
     pub(super) fn note_members(&mut self, state: &State, joined_after: usize) {
         let membership = state.membership();
         self.removed.extend(&membership.removed);
-        // The marker of a forced start is no machine.
+        // The member entry that marks a forced start has no peer URL, and so no machine.
         for (id, listed) in membership.members.iter().filter(|(_, it)| !it.peer_urls.is_empty()) {
             let member = self.members.entry(*id).or_insert_with(|| {
                 let (machine, _) = address_of(&listed.peer_urls[0]).expect("members are machines");

@@ -192,7 +192,8 @@ impl OperatorWorld {
         }
     }
 
-    /// The first step within madsim.
+    /// Creates a madsim node for each machine. Must be called inside the runtime, before any machine
+    /// starts.
     pub(crate) fn create_nodes(&mut self) {
         self.nodes = (0..MACHINES).map(|_| self.scheduler.node()).collect();
     }

@@ -16,7 +16,7 @@ use crate::check::{Rule, Verdict};
 use crate::fleet::machine::peer_url;
 
 const GRACE: u64 = 5 * SECOND;
-/// A shorter contact may lie between two calls.
+/// A contact shorter than this may fall between two connection attempts, and go unnoticed.
 const REDIAL: u64 = 3 * SECOND / 2;
 
 /// Two data directories, of which at least one lists the other's machine.
@@ -27,7 +27,7 @@ struct Meeting {
     total: u64,
     /// When the grace time ended.
     due: Option<u64>,
-    /// Which of them have served since, without repetitions.
+    /// The order in which the two have served clients since `due`, without consecutive repeats.
     served: Vec<usize>,
     /// The decision must be remembered when the contact ends.
     lasts: bool,
@@ -47,7 +47,7 @@ impl Meetings {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Promise {
     Nothing,
-    /// One pauses while it hears the other.
+    /// One stops serving clients for as long as it is in contact with the other.
     WhileHeard,
     Lasting,
 }
@@ -122,7 +122,7 @@ impl OperatorWorld {
         let (ours, theirs) =
             (self.fleet.machines[loser].replica()?, self.fleet.machines[winner].replica()?);
         let (own, other) = (self.services[loser].history?, self.services[winner].history?);
-        // A copy of a disk lists its original's address as its own, and never calls that.
+        // A copy of a disk lists its original's address as its own, and never connects to it.
         let listed = |by: &Replica, at: usize| {
             let mut peers = by.membership().members.values().filter(|it| it.id != by.id());
             peers.find(|it| it.peer_urls.contains(&peer_url(at))).map(|it| it.id)
@@ -136,7 +136,8 @@ impl OperatorWorld {
                 .filter(|_| self.availability.descends(other, own))
                 .map(|_| Promise::Lasting);
         }
-        // A call proves nothing without a common key, and so cannot report an operator's decision.
+        // Without a shared key, an incoming connection is unauthenticated, so it cannot report an
+        // operator's decision.
         let believes_callers = ours.membership().members.len() == 1
             && own == HistoryId::of_key(key)
             && !self.has_overruled;

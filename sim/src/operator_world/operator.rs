@@ -150,8 +150,8 @@ impl OperatorWorld {
         self.pause(2 * SECOND).await
     }
 
-    /// The initial member that the first log entry adds starts late, with the state `existing`. It is
-    /// cut off as soon as it has that entry, by which it is the only voter.
+    /// Starts one initial member late, with the state `existing`: the one that the first log entry adds. It
+    /// is isolated as soon as it has that entry, according to which it is the only voter.
     async fn deploy_with_late_joiner(&mut self) -> Verdict {
         let mut others = self.wanted.clone();
         others.sort_by_key(|at| self.newcomer(*at).intended().member);

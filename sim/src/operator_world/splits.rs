@@ -1,4 +1,4 @@
-//! What an operator does that gives two histories, and how the operator follows the members' advice.
+//! Operator actions that create a second history, and how the operator follows the members' advice.
 
 use quorra_core::history::HistoryId;
 use quorra_net::procedures::start::RecordFile;
@@ -12,7 +12,7 @@ use crate::disk::Crash;
 use crate::fleet::waiting::Waiting;
 use crate::story::Kind;
 
-/// Long enough for the client's rule to judge.
+/// A wait that is long enough for the rule in `one_store` to apply.
 pub(super) const OBSERVATION: u64 = 11 * SECOND;
 
 /// The value of a flag in the command that a log line advises.
