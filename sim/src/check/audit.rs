@@ -19,7 +19,7 @@ pub(crate) struct Audit(Rc<RefCell<Seen>>);
 
 #[derive(Debug, Default)]
 struct Seen {
-    /// The records of successful requests, queued or dropped, by whether they are v2's and by revision.
+    /// How many records of successful requests were queued or dropped, keyed by (is v2, revision).
     successes: BTreeMap<(bool, u64), u64>,
     mistake: Option<String>,
 }
@@ -28,7 +28,7 @@ struct Seen {
 struct Queue {
     audit: Audit,
     offers: u64,
-    /// Since the last offer that was taken.
+    /// The records dropped since the queue last accepted an offer.
     dropped: u64,
 }
 

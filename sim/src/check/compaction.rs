@@ -14,7 +14,7 @@ pub fn kept_value(state: &State) -> Option<String> {
         return None;
     }
     let deleted = state.v3().changes(&all, revision, 0).filter(|change| change.is_removal);
-    // A watch from the compacted revision is sent what that revision has put.
+    // A value put at the compaction revision must stay, because a watch from that revision receives it.
     let mut older = deleted.map(|change| change.record).filter(|it| it.mod_revision() < revision);
     let key = String::from_utf8_lossy(older.find(|record| !record.value().is_empty())?.key());
     Some(format!("{key} was deleted and compacted at revision {revision}, and its value is kept"))
@@ -23,7 +23,7 @@ pub fn kept_value(state: &State) -> Option<String> {
 /// Describes the blocks of a member at rest if they exceed its live records by more than a tenth,
 /// beside the two blocks that were being filled at the last compaction.
 pub(crate) fn kept_blocks(state: &State) -> Option<String> {
-    // The caller asks again and again, and measuring visits every version.
+    // The caller polls, and measuring visits every version, so measure only once the store is idle.
     if state.v3().has_work() {
         return Some("the v3 store has unfinished work".into());
     }

@@ -1,8 +1,8 @@
-//! The rules of consensus, watched from outside while the world runs.
+//! Checks Raft's safety properties from outside while the simulation runs.
 //!
-//! Ghost state: who led which term, who voted for whom, what was ever seen at an index in a term,
-//! which entry was applied at an index, and the state's hash there. Each thing that a member says
-//! or shows is compared with what any member said or showed before.
+//! The checker keeps ghost state, which no member can see: the leader and the votes of each term, every entry
+//! seen at an index and term, and the applied entry and state hash at each index. Every message and every
+//! member state is compared with what any member has sent or exposed before.
 
 use std::collections::BTreeMap;
 
@@ -15,17 +15,17 @@ use super::membership::Membership;
 use super::view::View;
 use super::{Rule, Under, Verdict, Violation};
 
-/// Everybody has heard of the first leader by then, in nanoseconds.
+/// The time, in nanoseconds, within which all members learn of the first leader.
 const START: u64 = 1_000_000_000;
 
-/// What one member has claimed and shown so far.
+/// What has been observed of one member so far.
 #[derive(Debug, Default)]
 struct Seen {
     claimed_term: Term,
     shown_revision: i64,
     shown_v2_index: u64,
     running: Option<View>,
-    /// Its log behind what it has applied.
+    /// The member's log entries after its applied index.
     unapplied: BTreeMap<Index, Entry>,
 }
 
@@ -45,16 +45,17 @@ pub struct Consensus {
     highest_term: Term,
     /// When the first leader was seen.
     led_since: Option<u64>,
-    /// Terms that were begun long after that.
+    /// How many terms began more than `START` after `led_since`.
     late_terms: u64,
     membership: Membership,
 }
 
 impl Consensus {
-    /// A member sent this.
+    /// Records and checks a message that a member has sent.
     ///
     /// # Errors
-    /// When it must not have.
+    ///
+    /// When the message violates a safety property.
     pub fn sent(&mut self, from: MemberId, to: MemberId, message: &Message) -> Verdict {
         let (term, claims) = match message {
             Message::RequestVote { term, pre: false, .. } => {
@@ -103,7 +104,7 @@ impl Consensus {
         })
     }
 
-    /// Raft paper, 5.3: an index and a term name one entry, and everything before it.
+    /// Raft paper, 5.3: an index and a term identify one entry, and all entries before it.
     fn append(&mut self, prev_index: Index, prev_term: Term, entries: &[Entry]) -> Verdict {
         let (mut index, mut term) = (prev_index, prev_term);
         for entry in entries {
@@ -128,11 +129,12 @@ impl Consensus {
         })
     }
 
-    /// A member shows this after a turn, at that true time. `entry` reads its log where that is in
-    /// memory.
+    /// Records and checks a member's state after a turn. `now` is true time. `entry` looks up the part of the
+    /// member's log that is in memory.
     ///
     /// # Errors
-    /// When it must not.
+    ///
+    /// When the state violates a safety property.
     pub fn shows<'a>(
         &mut self,
         now: u64,
@@ -174,7 +176,8 @@ impl Consensus {
         }
         let remembered = &mut self.members.entry(member).or_default().unapplied;
         let mut unapplied = std::mem::take(remembered);
-        // A snapshot replaces the log: what was remembered of the old one was never applied.
+        // An installed snapshot replaces the log, so entries remembered from the old log must not count as
+        // applied.
         let installed = before.is_some_and(|before| view.base_index > before.applied_index);
         let shorter = unapplied.last_key_value().is_some_and(|(last, _)| *last > view.last_index);
         let kept = !installed && !shorter;
@@ -233,7 +236,8 @@ impl Consensus {
     }
 
     fn agrees(&mut self, member: MemberId, (index, hash): (Index, u64)) -> Verdict {
-        // Members are to find that by themselves: states must be equal in the end.
+        // Members must detect and repair this divergence themselves, so only their final states have to be
+        // equal.
         if Bug::DivergentApply.is_planted() {
             return Ok(());
         }
@@ -242,28 +246,31 @@ impl Consensus {
             .require(first == hash, || format!("member {member}'s state differs at index {index}"))
     }
 
-    /// A member shows who the members are, after the entry at `applied`.
+    /// Checks the member list that a member has after applying the entry at `applied`.
     ///
     /// # Errors
-    /// When the ledger says otherwise.
+    ///
+    /// When the committed log gives a different list.
     pub fn names(&self, member: MemberId, applied: Index, shown: &Shown) -> Verdict {
         self.membership.shows(member, applied, shown).under(Rule::MembershipChange)
     }
 
-    /// A member ended because it was removed.
+    /// Checks a member that exited because it considered itself removed.
     ///
     /// # Errors
-    /// When the ledger, which must be whole, says otherwise.
+    ///
+    /// When the ledger, which must be complete, does not remove the member.
     pub fn left(&self, member: MemberId) -> Verdict {
         let removed = self.membership.removes(member);
         Rule::MembershipChange
             .require(removed, || format!("member {member} left, and was never removed"))
     }
 
-    /// A member told a client that the stores are this far.
+    /// Records the v3 revision and the v2 index that a member has returned to a client.
     ///
     /// # Errors
-    /// When it had shown more before, restarts included.
+    ///
+    /// When the member has returned a higher one before, even before a restart.
     pub fn tells(&mut self, member: MemberId, revision: i64, v2_index: u64) -> Verdict {
         let seen = self.members.entry(member).or_default();
         let newer = revision >= seen.shown_revision && v2_index >= seen.shown_v2_index;
@@ -279,43 +286,45 @@ impl Consensus {
         Ok(())
     }
 
-    /// A member ended: what it only had in memory may come back older.
+    /// Records that a member's process has exited. Its volatile state may be older after the restart.
     pub fn ended(&mut self, member: MemberId) {
         let seen = self.members.entry(member).or_default();
         seen.running = None;
         seen.unapplied.clear();
     }
 
-    /// A member's directory has gone back in time: it cannot know what it said and showed. What is
-    /// asked of the cluster stays: one leader in a term, one entry at an index.
+    /// Forgets the votes, term and revisions of a member whose data directory was rolled back.
+    ///
+    /// The cluster-wide invariants still apply: one leader per term, and one applied entry per index.
     pub fn forgets(&mut self, member: MemberId) {
         self.members.remove(&member);
         self.votes.retain(|(voter, _), _| *voter != member);
     }
 
-    /// Without a fault nobody campaigns but at the start.
+    /// Checks a run without faults, which may have elections only at the start.
     ///
     /// # Errors
-    /// When somebody did although there was a leader.
+    ///
+    /// When a new term began after the first leader was established.
     pub fn was_quiet(&self) -> Verdict {
         let (late, last) = (self.late_terms, self.highest_term);
         Rule::Quiet
             .require(late == 0, || format!("{late} terms up to {last} were begun without a fault"))
     }
 
-    /// From when on every member of a calm world has a leader.
+    /// The time from which every member knows a leader, in a run without faults.
     #[must_use]
     pub fn led_from(&self) -> u64 {
         self.led_since.map_or(u64::MAX, |since| since + START)
     }
 
-    /// Who led a term, if anybody was seen to.
+    /// The leader of a term, if one was observed.
     #[must_use]
     pub fn leader_of(&self, term: Term) -> Option<MemberId> {
         self.leaders.get(&term).copied()
     }
 
-    /// Every applied entry, by index, as far as any member could show it.
+    /// The ledger: every entry that any member was observed to apply, by index.
     #[must_use]
     pub fn ledger(&self) -> &BTreeMap<Index, Entry> {
         &self.applied

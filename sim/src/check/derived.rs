@@ -76,7 +76,7 @@ pub(crate) fn check_against_peer(world: &impl World, seat: usize) -> Result<bool
     Ok(true)
 }
 
-/// The state after the committed log up to `applied`.
+/// The state that results from applying the committed log up to `applied`.
 pub(crate) fn replay(
     cluster: ClusterId,
     ledger: &BTreeMap<Index, Entry>,

@@ -23,13 +23,13 @@ struct Synced {
     /// The terms of the entries after `floor`.
     terms: Vec<Term>,
     commit_index: Index,
-    /// The newest record holds something, or was written before its predecessor was synced.
+    /// The newest record has entries or a new hard state, or was written before its predecessor was synced.
     is_open: bool,
     /// Submitted, and not synced yet.
     pending: VecDeque<(Ticket, Record)>,
     /// A batch has failed, so later ones prove nothing.
     has_failed: bool,
-    /// Damage may have taken entries up to here that a leader still counts.
+    /// Disk damage may have destroyed entries up to this index that a leader still counts as acknowledged.
     lost_up_to: Index,
     /// While the member leads: its term, commit index and configuration after its last turn.
     led: Option<(Term, Index, Configuration)>,
@@ -43,7 +43,7 @@ pub(crate) struct Changed {
     pub(crate) tail: bool,
 }
 
-/// See the module.
+/// Tracks what each member's disk has synced.
 #[derive(Debug, Default)]
 pub(crate) struct Durability {
     members: BTreeMap<MemberId, Synced>,
@@ -125,7 +125,7 @@ fn vote(HardState { term, vote }: HardState) -> String {
 }
 
 impl Durability {
-    /// A member hands a batch to its log lane.
+    /// Records a batch that a member has submitted to its WAL lane.
     pub(crate) fn submitted(&mut self, member: MemberId, ticket: Ticket, operations: &[DiskOp]) {
         let pending = &mut self.members.entry(member).or_default().pending;
         for operation in operations {
@@ -135,7 +135,7 @@ impl Durability {
         }
     }
 
-    /// Its disk has synced everything up to this ticket.
+    /// Records that the member's disk has synced every batch up to this ticket.
     pub(crate) fn synced(&mut self, member: MemberId, ticket: Ticket) -> Changed {
         let (disk, mut changed) = (self.members.entry(member).or_default(), Changed::default());
         while let Some((_, record)) =
@@ -146,18 +146,19 @@ impl Durability {
         changed
     }
 
-    /// Whether a later record vouches for every record that matters, so that damage to one of them
-    /// cannot be taken for a torn write.
+    /// Whether a later record proves that every record with entries or a new hard state was synced, so that
+    /// damage to one of them cannot be mistaken for a torn write.
     pub(crate) fn is_closed(&self, member: MemberId) -> bool {
         self.members.get(&member).is_none_or(|disk| !disk.is_open)
     }
 
-    /// A disk that is not watched here may acknowledge entries under this ID.
+    /// Counts the member as holding every entry, because a disk that is not tracked here may acknowledge
+    /// entries under its ID.
     pub(crate) fn excuse_acknowledgements(&mut self, member: MemberId) {
         self.members.entry(member).or_default().lost_up_to = Index(u64::MAX);
     }
 
-    /// A batch of its log lane has failed.
+    /// Records that a WAL batch of the member has failed.
     pub(crate) fn failed(&mut self, member: MemberId) {
         self.members.entry(member).or_default().has_failed = true;
     }
@@ -169,7 +170,8 @@ impl Durability {
         if replica.is_repairing() { Ok(()) } else { disk.check_log(replica.id(), replica.raft()) }
     }
 
-    /// A member starts. If its disk `may_have_lost` something, only a self-repair promises anything.
+    /// Checks a starting member, and resets what is tracked of its disk. If the disk `may_have_lost` data,
+    /// the member is checked only if it is repairing itself.
     pub(crate) fn started(&mut self, replica: &Replica, may_have_lost: bool) -> Verdict {
         if !may_have_lost || replica.is_repairing() {
             self.check_recovered(replica)?;
@@ -187,7 +189,8 @@ impl Durability {
         Ok(())
     }
 
-    /// A member sends a message. `receiver` is the Raft state of `to`, if that runs.
+    /// Checks that the sender has synced what a message claims. `receiver` is the Raft state of `to`, if that
+    /// member is running.
     pub(crate) fn sent(
         &self,
         (from, to): (MemberId, MemberId),
@@ -196,7 +199,7 @@ impl Durability {
     ) -> Verdict {
         let Some(disk) = self.members.get(&from) else { return Ok(()) };
         let (term, voted) = match *message {
-            // These name a term that has not begun.
+            // Pre-vote requests and grants carry a future term, which is not persisted.
             Message::RequestVote { pre: true, .. }
             | Message::Vote { pre: true, granted: true, .. } => return Ok(()),
             Message::RequestVote { term, .. } => (term, Some(from)),
@@ -260,7 +263,8 @@ impl Durability {
         verdict
     }
 
-    /// The commit index has grown in a turn, in which the configuration may have changed too.
+    /// Checks that a quorum has synced the leader's new commit index. The configuration may have changed in
+    /// the same turn, so a quorum of the old or the new one suffices.
     fn check_commit(&self, leader: MemberId, raft: &Raft, old: &Configuration) -> Verdict {
         let index = raft.commit_index();
         let entry = raft.entry(index).map(|entry| Position { term: entry.term, index });

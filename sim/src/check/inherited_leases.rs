@@ -1,9 +1,9 @@
-//! What a new leader does with the leases that it finds.
+//! Checks how a new leader treats the leases that it inherits.
 //!
-//! It starts their time when it has applied an entry of its own term. Each then has an election timeout
-//! and what its last checkpoint says, or else its TTL. While nobody asks that member to renew a lease,
-//! this gives its expiry and its further checkpoints exactly.
-//! The leases whose times the previous leader has sent are judged by their holders' promises (`leases`).
+//! The leader starts their timers once it has applied an entry of its own term. Each lease then gets an
+//! election timeout plus the remaining time of its last checkpoint, or plus its TTL if it has no checkpoint.
+//! Unless the lease is renewed at that member, this determines its expiry and its later checkpoints exactly.
+//! Leases whose remaining times the previous leader has sent are left to the `leases` checker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,17 +16,17 @@ use quorra_core::time::Instant;
 
 use super::{Rule, Verdict};
 
-/// The most time that passes for leases between two turns.
+/// The lease clock advances by at most this much between two turns.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// Follows one process.
+/// Tracks the leases that one process inherits as leader.
 #[derive(Debug, Default)]
 pub(crate) struct InheritedLeases {
-    /// The leases that it was ever asked to renew.
+    /// The leases for which the process has ever received a keep-alive.
     renewed: BTreeSet<LeaseId>,
-    /// The leases whose times it was sent, with the term in which those count.
+    /// The leases whose remaining times a leader has sent to the process, with the term in which those apply.
     handed_over: BTreeSet<(Term, LeaseId)>,
-    /// The end of its log after the last turn.
+    /// The last log index after the previous turn.
     last: Index,
     term: Option<Leadership>,
 }
@@ -35,9 +35,10 @@ pub(crate) struct InheritedLeases {
 struct Leadership {
     term: Term,
     first: Index,
-    /// None until `first` is applied. Then its last turn, and the time that has passed for leases.
+    /// The time of the leader's last turn, and the reading of its lease clock. `None` until `first` is
+    /// applied.
     clock: Option<(Instant, Duration)>,
-    /// By the entry that granted each. A lease leaves when its expiry is proposed.
+    /// The inherited leases, by the index of their grant. A lease is removed when its expiry is proposed.
     leases: BTreeMap<Index, Lease>,
 }
 
@@ -45,7 +46,7 @@ struct Leadership {
 struct Lease {
     id: LeaseId,
     ttl: Duration,
-    /// On the leader's clock for leases, unless it is renewed.
+    /// When the lease expires on the leader's lease clock, unless it is renewed.
     end: Duration,
 }
 
@@ -105,7 +106,8 @@ impl InheritedLeases {
         Ok(())
     }
 
-    /// Nothing has kept the leader from proposing for `patience`.
+    /// Checks that no inherited lease is overdue by more than `patience`. The leader must have been able to
+    /// propose for that long.
     pub(crate) fn check_overdue(
         &self,
         seat: usize,

@@ -1,4 +1,4 @@
-//! Where the leadership moves.
+//! Checks that leadership stops moving on a steady network.
 
 use super::{Rule, Verdict};
 

@@ -1,8 +1,8 @@
-//! Leases live as long as their holders were promised.
+//! Checks that no lease expires before its TTL.
 //!
-//! Whoever was told that a lease was granted or kept alive may count on it for its whole time from
-//! when he asked. That leases do end shows elsewhere: a settled leader holds none that nobody keeps
-//! alive.
+//! After a successful grant or keep-alive, a client may rely on the lease for the full TTL, counted from when
+//! it sent the request. A separate check ensures that leases do expire: once the cluster has settled, the
+//! leader holds only leases that are kept alive.
 
 use std::collections::BTreeMap;
 
@@ -17,13 +17,13 @@ use super::{Rule, Verdict};
 use crate::describe::Time;
 use crate::history::{History, Operation, Outcome};
 
-/// What clocks may lose by rounding, in nanoseconds.
+/// The tolerance for clock rounding, in nanoseconds.
 const ROUNDING: u64 = 1_000;
 /// How late a lease may expire in a fast world, in nanoseconds.
 const LATE: u64 = 700_000_000;
 
-/// What was promised of each lease, and in which order it does not matter: all that had one name
-/// were granted the same time.
+/// The acknowledged grants and keep-alives of each lease ID. Their order does not matter, because all leases
+/// with the same ID are granted the same TTL.
 #[derive(Debug, Default)]
 pub(super) struct Promises {
     made: BTreeMap<LeaseId, Vec<Promise>>,
@@ -58,13 +58,14 @@ impl Promises {
         promises
     }
 
-    /// The entry at `at` ended a lease because its time was up.
+    /// Checks the expiry of a lease by the entry at `at`.
     ///
     /// # Errors
-    /// When that was too early.
+    ///
+    /// When the lease expired too early.
     pub(super) fn expired(&self, times: Times<'_>, at: Index, lease: LeaseId) -> Verdict {
         let Some(applied) = times.applied_at.get(&at) else { return Ok(()) };
-        // What was told later may be about the next lease of that name.
+        // A response that arrived after the expiry may belong to a new lease with the same ID.
         let made = self.made.get(&lease).into_iter().flatten();
         for promise in made.filter(|promise| promise.told < *applied) {
             let counted = (applied - promise.asked) * times.clock_speed / 1_000;

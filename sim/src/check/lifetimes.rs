@@ -1,9 +1,9 @@
-//! v2 nodes live as long as they were promised.
+//! Checks that no v2 node expires before its TTL.
 //!
-//! A node may not go before its time to live has passed since the request that gave it, by the
-//! fastest clock that counted it. Wall clocks are no excuse, but for one moment: when all members
-//! have started anew, only they can tell how long that took. That nodes do go, and in the same order
-//! everywhere, is shown elsewhere: by what a settled leader still holds, and by the states' hashes.
+//! The TTL counts from the request that set it, on the fastest member clock. Wall-clock skew is tolerated in
+//! one case only: after all members have restarted, only wall clocks can measure the downtime. Separate
+//! checks ensure that nodes do expire (a settled leader holds no overdue node), and in the same order on
+//! every member (the state hashes match).
 
 use std::collections::BTreeMap;
 
@@ -13,26 +13,26 @@ use quorra_core::time::WallTime;
 
 use super::{Rule, Verdict};
 
-/// What true time has to do with the log.
+/// Relates log entries and members' clocks to the simulation's true time.
 #[derive(Clone, Copy, Debug)]
 pub struct Times<'a> {
-    /// When some member first showed each entry applied, in nanoseconds.
+    /// When each entry was first seen applied on any member, in nanoseconds.
     pub applied_at: &'a BTreeMap<Index, u64>,
     /// How fast members' clocks run at most, in thousandths of true time.
     pub clock_speed: u64,
-    /// When a leader found nobody who could tell it the time, and read its wall clock.
+    /// The times at which a leader fell back to its wall clock, because no member knew the cluster time.
     pub forgotten: &'a [u64],
-    /// How far wall clocks were ever apart from true time and from each other, in nanoseconds.
+    /// The largest skew of wall clocks, against true time or each other, in nanoseconds.
     pub clock_spread: u64,
 }
 
-/// A settled leader expires what is overdue by its clock soon: it looks twice a second.
+/// How long a node may be overdue on a settled leader, in nanoseconds. The leader checks twice a second.
 const SOON: i64 = 2_000_000_000;
-/// No client gives a node more than a few seconds.
+/// An upper limit for the remaining TTL, in nanoseconds. Clients set TTLs of a few seconds only.
 const LONGEST: i64 = 100_000_000_000;
 
-/// What a settled leader should have expired already, or never will; empty if nothing. `time` is
-/// what it takes for the cluster's.
+/// Describes a settled leader's next deadline if it is overdue or implausibly far away. Empty otherwise.
+/// `time` is the leader's view of the cluster time.
 #[must_use]
 pub fn overdue(store: &Store, time: WallTime) -> String {
     match store.next_deadline() {
@@ -48,14 +48,14 @@ pub fn overdue(store: &Store, time: WallTime) -> String {
 
 const ROUNDING: u64 = 1_000;
 
-/// When each node was given its time, and how much.
+/// The start time and the TTL of each write that set a TTL, by v2 index.
 #[derive(Debug, Default)]
 pub(super) struct Lifetimes {
     given: BTreeMap<u64, (u64, u64)>,
 }
 
 impl Lifetimes {
-    /// The change of that index was asked for at `started`.
+    /// Records the TTL of the write at this v2 index, whose request was sent at `started`.
     pub(super) fn given(&mut self, index: u64, started: u64, write: &Write) {
         let (Write::Set { ttl, .. }
         | Write::Create { ttl, .. }
@@ -69,10 +69,11 @@ impl Lifetimes {
         }
     }
 
-    /// The entry at `at` ended a node.
+    /// Checks the expiry of a node by the entry at `at`.
     ///
     /// # Errors
-    /// When that was too early.
+    ///
+    /// When the node expired too early.
     pub(super) fn ended(&self, times: Times<'_>, at: Index, event: &Event) -> Verdict {
         // A directory keeps its index when it gets a new TTL (etcd).
         let file = event.previous.as_ref().filter(|node| !node.directory);
@@ -83,7 +84,7 @@ impl Lifetimes {
         let counted = (applied - started) * times.clock_speed / 1_000;
         let was_forgotten = times.forgotten.iter().any(|at| (started..=applied).contains(&at));
         let spread = if was_forgotten { times.clock_spread } else { 0 };
-        // Leaders lean on their wall clocks by a thousandth, and each of them rounds.
+        // A leader slews the cluster time towards its wall clock by up to 0.1%, and each leader rounds.
         let has_lived = counted + counted / 1_000 + ROUNDING + spread >= *lifetime;
         Rule::KeyTtl.require_at(*applied, has_lived, || {
             let path = String::from_utf8_lossy(event.node.path.as_bytes());

@@ -1,8 +1,8 @@
-//! The rules of changing members, watched from outside.
+//! Checks membership changes from outside.
 //!
-//! The ghost state is the membership as the ledger of applied entries makes it, at each index. A
-//! member's log shows whether its leader kept the rules that make changes one by one safe (see
-//! `quorra_core::raft`); its state shows whether it names the members that the ledger names.
+//! The ghost state is the membership at each index, derived from the ledger of applied entries. A member's
+//! log shows whether its leader followed the rules that make single-server changes safe (see
+//! `quorra_core::raft`). Its member list must equal the derived one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,16 +18,16 @@ use super::{Verdict, require};
 use crate::model::auth;
 use crate::model::members::Model;
 
-/// Members, and whether each only learns.
+/// The members, and whether each is a learner.
 type Roster = BTreeSet<(MemberId, bool)>;
 
 /// The ghost state of the membership.
 #[derive(Debug, Default)]
 pub struct Membership {
     model: Model,
-    /// v2's users: they decide who may change members.
+    /// The v2 auth state, which authorizes membership changes.
     rights: auth::Model,
-    /// The ledger is followed up to here.
+    /// The last index of the ledger that has been processed.
     followed: Index,
     /// The members from each index on.
     rosters: BTreeMap<Index, Roster>,
@@ -36,13 +36,13 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// An entry was seen.
+    /// Records an observed entry, to learn where its term begins.
     pub fn saw(&mut self, entry: &Entry) {
         let first = self.begins.entry(entry.term).or_insert(entry.index);
         *first = entry.index.min(*first);
     }
 
-    /// The ledger has grown.
+    /// Processes the ledger's new entries.
     pub fn follow(&mut self, ledger: &BTreeMap<Index, Entry>) {
         while let Some(entry) = ledger.get(&self.followed.next()) {
             self.followed = entry.index;
@@ -50,7 +50,7 @@ impl Membership {
                 continue;
             };
             let claim = Claim::decode(&user);
-            // Who asked may have lost the right to it before it was its turn.
+            // Permissions are checked at apply time: the caller may have lost them since the proposal.
             let is_permitted =
                 Caller::decode(&user) == Caller::Member || self.rights.administers(claim.as_ref());
             if let Body::V2Auth(change) = &body {
@@ -73,10 +73,11 @@ impl Membership {
         self.rosters.range(..=index).next_back().map(|(_, roster)| roster)
     }
 
-    /// A member shows the members after the entry at `applied`.
+    /// Checks the member list that a member has after applying the entry at `applied`.
     ///
     /// # Errors
-    /// When they are not the ledger's, or an id came back.
+    ///
+    /// When the list differs from the ledger's, or contains a removed ID.
     pub fn shows(&self, member: MemberId, applied: Index, shown: &Shown) -> Verdict {
         let Some(expected) = self.at(applied) else { return Ok(()) };
         let named = shown.members.values().map(|named| (named.id, named.is_learner));
@@ -94,16 +95,17 @@ impl Membership {
         self.model.was_removed(member)
     }
 
-    /// A member has won an election.
+    /// Checks the winner of an election.
     ///
     /// # Errors
-    /// When what it has applied says that it has no vote.
+    ///
+    /// When the member is not a voter as of its applied index.
     pub fn elected(&self, member: MemberId, applied: Index) -> Verdict {
         let votes = self.at(applied).is_none_or(|roster| roster.contains(&(member, false)));
         require(votes, || format!("member {member} leads, and is no voter at {applied}"))
     }
 
-    /// What a member's log holds behind what it has applied.
+    /// Checks the membership changes among a member's unapplied entries.
     ///
     /// # Errors
     /// When a leader changed members too early, or too many at once.

@@ -1,7 +1,7 @@
-//! A healed member holds no more memory than its state and its log need, whatever it went through.
+//! Checks that after the faults end, a member holds no more memory than its state and its log need.
 //!
-//! No member is asked what it holds: the allocator tells what is freed when the member is dropped.
-//! That is done after the rest of its world has gone, which shares the bytes of entries with it.
+//! The member's own accounting is not used: the allocator measures what is freed when the member is dropped.
+//! The rest of the world is dropped first, because it shares entry payloads with the member.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -12,16 +12,16 @@ use quorra_core::replica::Replica;
 use super::{Verdict, require};
 use crate::faults::Knobs;
 
-/// What a member takes that holds nothing: tables, metrics, buffers of its peers' connections.
+/// The memory of an empty member: tables, metrics and the buffers of peer connections.
 const BASE_BYTES: u64 = 1 << 20;
-/// What an entry, or the event that it makes, takes beside its payload.
+/// The overhead of an entry, or of the event that it causes, beyond its payload.
 const ENTRY_BYTES: u64 = 300;
-/// Vectors grow by doubling, and a value may keep the buffer alive that it came in.
+/// The allowed overhead factor: vectors grow by doubling, and a value may keep its receive buffer alive.
 const WASTE: u64 = 3;
 
-/// A member as it was when its cluster had come to rest.
+/// A member, taken from a cluster that has settled after the faults.
 pub struct Healed {
-    /// Where it ran.
+    /// The member's position in the simulated cluster.
     pub seat: usize,
     /// See [`bound`].
     pub most: u64,
@@ -29,10 +29,11 @@ pub struct Healed {
     pub process: Box<dyn Any>,
 }
 
-/// The bytes that a member may hold which has applied this ledger: for its state, the tail of its
-/// log, and v2's past events, each of which shows two values. Entries keep alive what a start read
-/// them with, which was `found` bytes at most; and its connections to so many `peers` keep the room
-/// that entries once took there.
+/// The most bytes that a member may hold after applying this ledger.
+///
+/// The limit covers the state, the tail of the log, and the v2 event history with two values per event.
+/// Recovered entries keep the buffers alive that they were read into at startup, which are at most `found`
+/// bytes. The connections to the `peers` keep the buffer capacity that entries once needed.
 #[must_use]
 pub fn bound(
     replica: &Replica,
@@ -46,7 +47,8 @@ pub fn bound(
     sizes.sort_unstable();
     let events: u64 = sizes.iter().rev().take(2 * knobs.v2_history_events).sum();
     let tail = log.min(knobs.tail_bytes_max as u64);
-    // Entries before the base leave the tail only as new ones come (`raft::log`), within its bound.
+    // Entries before the log's base are evicted only as new ones arrive (`raft::log`), but count towards
+    // `tail_bytes_max`.
     let surplus = sizes.iter().sum::<u64>().min(knobs.tail_bytes_max as u64) - tail;
     let buffers = 2 * (found + peers as u64 * sizes.iter().sum::<u64>());
     // Two blocks of records are being filled. `compaction::kept_blocks` limits the dead bytes.
@@ -55,7 +57,7 @@ pub fn bound(
     BASE_BYTES + blocks + surplus + buffers + WASTE * (replica.status().state_bytes + tail + events)
 }
 
-/// Drops a member, and weighs it by that.
+/// Drops a member, and measures the memory that is freed.
 ///
 /// # Errors
 /// When it held more than it may.

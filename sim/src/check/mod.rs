@@ -1,12 +1,14 @@
-//! What every correct cluster shows, whatever befalls it.
+//! The invariants that a correct cluster keeps under any faults.
 //!
-//! Checkers see what members say and show, never how they came to it. [`consensus`] and
-//! [`membership`] watch every message and every state while the world runs; [`replay`] and
-//! [`real_time`] judge the clients' histories against the committed log afterwards, in linear time,
-//! because the log is the witness of the order; [`search`] needs no witness, and is kept for small
-//! samples. [`size`] and [`memory`] look at what stays behind. `services` holds v3's rights, locks,
-//! elections and snapshots against the log. `durability` compares what members say and commit with
-//! what their disks have synced, and `derived` compares their state with its source.
+//! Checkers observe members' messages and states, not their internal decisions. [`consensus`] and
+//! [`membership`] check every message and every state during the run. Afterwards, [`replay`] and
+//! [`real_time`] check the clients' histories against the committed log (the "ledger"). They need no search,
+//! because the log gives the order of operations. [`search`] works without the log, and is used only for
+//! small samples.
+//!
+//! [`size`] and [`memory`] look for leaks. `services` checks v3 permissions, locks, elections and snapshots
+//! against the log. `durability` compares what members send and commit with what their disks have synced, and
+//! `derived` compares derived state with its source.
 
 pub(crate) mod audit;
 pub mod compaction;
@@ -38,7 +40,7 @@ use std::fmt;
 pub use rule::Rule;
 pub(crate) use rule::Under;
 
-/// A rule that a cluster broke, and how it showed.
+/// A rule that a cluster broke, and what was observed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation(pub String);
 
@@ -51,7 +53,7 @@ impl fmt::Display for Violation {
 /// Whether a rule held.
 pub type Verdict = Result<(), Violation>;
 
-/// Holds if `condition` does; `told` says how it broke.
+/// Returns a violation with the text from `told`, unless `condition` holds.
 pub fn require(condition: bool, told: impl FnOnce() -> String) -> Verdict {
     if condition { Ok(()) } else { Err(Violation(told())) }
 }

@@ -1,4 +1,4 @@
-//! All models together, as the commands of the committed log change them.
+//! Applies the commands of the committed log to all reference models.
 
 use std::collections::BTreeSet;
 
@@ -14,10 +14,10 @@ use quorra_core::time::WallTime;
 use super::Violation;
 use crate::model;
 
-/// What a command of v3 comes to; only writes of keys have an answer.
+/// The result of a v3 command. Only key-value writes have an `Answer`.
 pub(super) type V3Outcome = Result<Option<v3::Answer>, v3::Error>;
 
-/// Both stores and the membership, as the log makes them.
+/// The reference models of both stores, auth, alarms and the membership.
 pub(super) struct Models {
     pub(super) v3: model::v3::Model,
     pub(super) v2: model::v2::Model,
@@ -28,7 +28,7 @@ pub(super) struct Models {
     pub(super) clock: WallTime,
 }
 
-/// What one command did, for the operation that asked for it.
+/// A command and its result, to be matched with the client operation that requested it.
 #[derive(Debug)]
 pub(super) enum Made {
     V3(v3::Write, v3::Answer),
@@ -73,8 +73,8 @@ impl Models {
         if permitted { self.v2.apply(write, self.clock) } else { Err(self.denied()) }
     }
 
-    /// Applies a command about v3's keys, leases or users, if its caller may have that. None if it is
-    /// about something else, or an alarm forbids it.
+    /// Authorizes and applies a command on v3 keys, leases or auth. Returns `None` for any other command that
+    /// is authorized, or if an alarm forbids the command.
     pub(super) fn apply_v3(&mut self, at: Index, command: &Command) -> Option<V3Outcome> {
         if self.forbids(&command.body) {
             return None;
@@ -96,7 +96,7 @@ impl Models {
                 Ok(None)
             }
             Body::LeaseRevoke { lease, expired } => match self.v3.granted_at(*lease) {
-                // One that has expired may be gone by then, and another one have its name.
+                // By the time an expiry is applied, the lease may have been revoked and its ID reused.
                 Some(granted) if expired.is_none_or(|expired| expired == granted) => {
                     self.v3.revoke(*lease);
                     Ok(None)
@@ -107,7 +107,7 @@ impl Models {
         })
     }
 
-    /// Applies a command; what changed one of the stores in a way that clients see is returned.
+    /// Applies a command. Returns its result if a client's response has to be matched with it.
     pub(super) fn apply(&mut self, at: Index, command: &Command) -> Option<Made> {
         self.clock = command.stamp;
         match &command.body {
@@ -148,7 +148,7 @@ impl Models {
                 None
             }
             Body::V3Login { user, .. } => {
-                // Nobody is told the token of a login that was refused.
+                // Recording a rejected login is harmless: no client receives its token.
                 self.rights.logins.insert(at, user.clone());
                 None
             }

@@ -1,4 +1,4 @@
-//! Reads of the past: what was compacted is refused, and nothing else.
+//! Checks reads of older revisions: compacted revisions are rejected, and all others are served.
 
 use quorra_core::replica::{Read, Request, Response};
 use quorra_core::store::v3::Error;
@@ -15,11 +15,12 @@ pub struct Compaction {
     pub applied: u64,
 }
 
-/// Holds each answer against the compactions that its member must have heard of, and those that it may have.
-/// What the past was is for the replay of the log to say.
+/// Checks each response against the compactions that its member must have applied, and those that it may
+/// have. The returned data is checked by `replay`.
 ///
 /// # Errors
-/// When somebody is shown what had gone, or refused what was there.
+///
+/// When a compacted revision is served, or an available one is rejected.
 pub fn check(history: &History, compactions: &[Compaction]) -> Verdict {
     for read in history.operations() {
         let (Request::Read(Read::V3Range { range, serializable }), Outcome::Answered(_, response)) =
@@ -41,7 +42,7 @@ pub fn check(history: &History, compactions: &[Compaction]) -> Verdict {
                 compacted.is_some_and(|time| time <= read.ended),
                 "fails, but it was not compacted",
             ),
-            // Somebody had seen that revision, but not everybody.
+            // The revision exists, but a serializable read may reach a member that has not applied it yet.
             Response::V3(Err(Error::FutureRevision)) => (*serializable, "fails, but it exists"),
             _ => continue,
         };

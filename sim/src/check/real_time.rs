@@ -1,34 +1,35 @@
-//! Real time: what ended before something else began comes before it in the order.
+//! Checks real-time order: an operation that completed before another began must be ordered before it.
 //!
-//! The witness gives each operation a position (a revision, an index): where in the order of
-//! changes it stands. Then linearizability is one pass: no operation may stand before a position
-//! that someone had already been shown when it began (Herlihy and Wing 1990, 2.3).
+//! The committed log gives each operation a position (a v3 revision or a v2 index). Linearizability can then
+//! be checked in one pass: no operation may have a position below one that any client had received before the
+//! operation began (Herlihy and Wing 1990, 2.3).
 
 use super::{Rule, Verdict};
 
 /// An operation's place in time and in the order of changes.
 #[derive(Clone, Copy, Debug)]
 pub struct Placed {
-    /// Its number, and the seat of its member.
+    /// The call's number, and the seat of the member that served it.
     pub call: (usize, usize),
     /// What `position` counts.
     pub unit: &'static str,
     /// When it began.
     pub started: u64,
-    /// When its answer came.
+    /// When its response arrived.
     pub ended: u64,
-    /// The newest change that it shows; its own, for a change.
+    /// The revision or index that the operation observed or, for a write, created.
     pub position: u64,
     /// Whether it made that change.
     pub changes: bool,
-    /// Whether it promises to show everything that ended before it began.
+    /// Whether it is linearizable, and so must observe everything that completed before it began.
     pub fresh: bool,
 }
 
-/// Checks operations in any order, in the time of sorting them.
+/// Checks operations, which may be given in any order, in O(n log n) time.
 ///
 /// # Errors
-/// When one shows less than what another had been shown before it began.
+///
+/// When an operation observes an older state than one that completed before it began.
 pub fn check(operations: &[Placed]) -> Verdict {
     let mut by_start = operations.to_vec();
     by_start.sort_by_key(|operation| operation.started);

@@ -1,4 +1,5 @@
-//! An error needs a cause of its kind, at a member that the request depends on, while it was open or shortly before.
+//! Checks that every error has a matching cause. The cause must have affected a member that the request
+//! depends on, during the request or shortly before.
 
 use quorra_core::plant::Bug;
 use quorra_core::replica::{Failure, Read, Request};
@@ -23,12 +24,12 @@ pub(crate) const UNAVAILABLE: Need<'_> = Need {
     ],
     delay: 0,
 };
-/// Peers at format level 1 are told of the memory limit with this error too.
+/// The memory limit is a cause too, because it is reported as this error to peers at format level 1.
 const NO_SPACE: Need<'_> = refusal(&[
     (Listed, &[Cause::Quota, Cause::FullDisk, Cause::NoSpaceAlarm, Cause::AlarmRequest]),
     (Any, &[Cause::MemoryLimit]),
 ]);
-/// A member that is cut off does not hear that a peer has memory again.
+/// The delay allows for a partitioned member, which does not learn that a peer is below its limit again.
 pub(crate) const MEMORY_LIMIT: Need<'_> =
     Need { delay: 10 * crate::fleet::SECOND, ..refusal(&[(Any, &[Cause::MemoryLimit])]) };
 const CORRUPT: Need<'_> =
@@ -41,7 +42,7 @@ const TOO_MANY: Need<'_> = refusal(&[
     (Any, &[Cause::Membership]),
 ]);
 
-/// What explains the error that an API has returned with this text.
+/// The causes that can explain an API error with this text.
 pub(crate) fn need_of(text: &str) -> Need<'static> {
     let needs = [
         ("memory limit", MEMORY_LIMIT),
@@ -54,7 +55,7 @@ pub(crate) fn need_of(text: &str) -> Need<'static> {
     needs.into_iter().find(|(part, _)| text.contains(part)).map_or(UNAVAILABLE, |(_, need)| need)
 }
 
-/// The same for a status of the HTTP API.
+/// The causes that can explain an HTTP error status.
 pub(crate) fn need_of_status(status: u16) -> Need<'static> {
     match status {
         429 => TOO_MANY,

@@ -1,11 +1,9 @@
-//! The committed log replayed through the models: every answer must be the one that its place in
-//! the order gives.
+//! Replays the committed log through the models, and checks every response against its position in the log.
 //!
-//! The ledger of applied entries is the witness. Each answer names the newest change that it shows
-//! (a v3 revision, a v2 index). A change that was acknowledged must be the very command that made
-//! that revision or index, no command may serve two operations, and whatever changed nothing must
-//! be what the model answers in that state. Real time is checked on the same positions, and that no
-//! node expires before its time.
+//! Each response carries the v3 revision or v2 index that it observed. An acknowledged write must be the
+//! command that created that revision or index, and no command may account for two operations. An operation
+//! that changed nothing must get the model's response in that state. The same positions are used to check
+//! real-time order. The replay also checks that nothing expires early.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -29,8 +27,10 @@ use crate::history::{History, Operation, Outcome, is_definite};
 use crate::model;
 
 impl Models {
-    /// What a request for a key comes to now, if it is one. Whoever was denied must have been so by
-    /// some reading of its claim, and whoever was not must be permitted by one.
+    /// The expected result of a v2 key request in the current state. `None` for other requests.
+    ///
+    /// The request may have run under any of `Operation::claims`. A denial is correct if one of them is
+    /// denied, and any other result requires that one of them is permitted.
     fn expected_v2(&mut self, operation: &Operation) -> Option<Result<v2::Event, v2::Error>> {
         let permitted = self.readings(operation)?;
         let (denied, wants) = (is_denied(operation), |permitted: &bool| *permitted);
@@ -46,7 +46,7 @@ impl Models {
         }
     }
 
-    /// Whether what is asked of a key is permitted, for each reading of the claim.
+    /// Whether a v2 key request is permitted, for each identity that it may have run under.
     fn readings(&self, operation: &Operation) -> Option<Vec<bool>> {
         let (path, access) = match operation.request.asked() {
             Request::Read(Read::V2Get { get, .. }) => (&get.path, Access::Read),
@@ -64,14 +64,14 @@ type Administered = (Option<Claim>, Change, Result<Changed, ChangeError>);
 /// What the v2 store answered.
 type V2Answer<'a> = Result<&'a v2::Event, &'a v2::Error>;
 
-/// Answers by the revision or index that they show.
+/// The responses that are still to be checked, by the revision or index that they carry.
 #[derive(Default)]
 struct Claims<'a> {
     v3: BTreeMap<i64, Vec<(&'a Operation, &'a v3::Answer)>>,
     v2: BTreeMap<u64, Vec<(&'a Operation, V2Answer<'a>)>>,
-    /// Who was denied over HTTP, where no index tells when.
+    /// The operations denied over HTTP, whose responses have no index to place them by.
     denied: Vec<&'a Operation>,
-    /// v3 writes that made no revision by which to find them, and what came of them.
+    /// The v3 writes that created no revision to place them by, with their results.
     unnumbered: Vec<(&'a Operation, (&'a v3::Write, &'a v3::Finished))>,
     placed_v3: Vec<Placed>,
     placed_v2: Vec<Placed>,
@@ -120,7 +120,7 @@ impl<'a> Claims<'a> {
         Ok(claims)
     }
 
-    /// Judges what was shown at the state's revision, which `made` has just brought about.
+    /// Checks the responses at the model's current revision, which `made` has just created.
     fn judge_v3(&mut self, state: &mut Models, made: Option<&Made>) -> Verdict {
         let revision = state.v3.revision();
         let mut unclaimed = made;
@@ -157,7 +157,7 @@ impl<'a> Claims<'a> {
         Ok(())
     }
 
-    /// Whoever was denied is so in some state: users and roles have just changed to this one.
+    /// Removes the denials that the current users and roles explain. Each denial needs one such state.
     fn judge_denied(&mut self, state: &Models) {
         let is_permitted = |permitted: Vec<bool>| permitted.into_iter().all(|it| it);
         self.denied.retain(|operation| state.readings(operation).is_none_or(is_permitted));
@@ -172,7 +172,7 @@ impl<'a> Claims<'a> {
         Ok(())
     }
 
-    /// The same for the v2 store.
+    /// Checks the responses at the model's current v2 index, which `made` has just created.
     fn judge_v2(&mut self, state: &mut Models, made: Option<&Made>) -> Verdict {
         let index = state.v2.index();
         let mut unclaimed = made;
@@ -219,7 +219,7 @@ fn contrast<T: Debug>(one: &T, other: &T) -> (String, String) {
     (part(one), part(other))
 }
 
-/// Fails if there is such an operation.
+/// Reports `operation`, if there is one, as a violation of `rule`.
 fn unexplained(rule: Rule, operation: Option<&Operation>, why: &str) -> Verdict {
     let Some(Operation { call, seat, ended, outcome, .. }) = operation else { return Ok(()) };
     rule.require_at(*ended, false, || {
@@ -256,7 +256,7 @@ fn without_value(record: &v3::Record, has_lease: bool) -> v3::Record {
     v3::Record::new(create, modified, record.version(), lease, record.key(), b"")
 }
 
-/// A change as its writer sees it: over HTTP neither the leader's stamp nor a refresh shows.
+/// An event as the writing client sees it. HTTP responses omit the leader's timestamp and the refresh flag.
 fn shown_v2(made: &v2::Event, answer: &v2::Event) -> v2::Event {
     match answer.at {
         None => v2::Event { at: None, refresh: false, ..made.clone() },
@@ -274,7 +274,7 @@ pub fn v2_events(ledger: &[&Entry]) -> Result<Vec<v2::Event>, Violation> {
     for entry in ledger {
         let Some(command) = decode(entry)? else { continue };
         if let Some(Made::V2(_, _, event)) = state.apply(entry.index, &command) {
-            // No watcher hears of a refresh.
+            // A TTL refresh does not notify watchers.
             events.extend(Some(*event).filter(|event| !event.refresh));
         }
         if command.body == Body::V2Sync {
@@ -305,7 +305,7 @@ pub fn v3_past(ledger: &[&Entry]) -> Result<(Vec<model::v3::Change>, Vec<i64>), 
     Ok((changes, compactions))
 }
 
-/// v2's users and roles, by the index from which they counted.
+/// Each state of v2's users and roles, with the v2 index at which it took effect.
 ///
 /// # Errors
 /// When an entry is no command.
@@ -338,7 +338,7 @@ fn place(operation: &Operation, (unit, position): (&'static str, u64), changes: 
     }
 }
 
-/// Whether its caller was found to have no permission, perhaps by a member that lags.
+/// Whether the operation was denied for lack of permission, possibly by a lagging member.
 fn is_denied(operation: &Operation) -> bool {
     let Outcome::Answered(_, response) = &operation.outcome else { return false };
     match &**response {
@@ -348,8 +348,8 @@ fn is_denied(operation: &Operation) -> bool {
     }
 }
 
-/// Every change of users and roles that was answered is in the log, and came to what it comes to
-/// there. One that was denied may not have got that far.
+/// Checks that every v2 auth change that got a response is in the log, with the same result. Denied changes
+/// are skipped, because they may never have been proposed.
 fn judge_administration(mut made: Vec<Administered>, history: &History) -> Verdict {
     for operation in history.operations() {
         let Outcome::Answered(_, response) = &operation.outcome else { continue };
@@ -367,7 +367,8 @@ fn judge_administration(mut made: Vec<Administered>, history: &History) -> Verdi
         {
             change.set_hash(hash);
         }
-        // What went out on the caller's behalf is nobody else's, so it is taken first.
+        // Try the caller's own identity first, so as not to use up an entry that another caller's operation
+        // needs.
         let place = operation.claims().into_iter().find_map(|said| {
             made.iter().position(|(claim, made, came_to)| {
                 claim.as_ref() == said && *made == change && came_to == outcome
@@ -380,7 +381,7 @@ fn judge_administration(mut made: Vec<Administered>, history: &History) -> Verdi
     Ok(())
 }
 
-/// Whether a request promises to show everything that ended before it began.
+/// Whether a request is linearizable.
 fn is_fresh(request: &Request) -> bool {
     match request {
         Request::Read(Read::V3Range { serializable, .. })
@@ -390,10 +391,11 @@ fn is_fresh(request: &Request) -> bool {
     }
 }
 
-/// Judges a history against the log that the cluster committed.
+/// Checks a client history against the committed log.
 ///
 /// # Errors
-/// When an answer is not what the log makes it, or nothing that was ever committed.
+///
+/// When a response differs from the one that the log gives, or shows a state that was never committed.
 pub fn check(
     ledger: &[&Entry],
     bootstrap: &[Member],
@@ -462,7 +464,7 @@ pub fn check(
     real_time::check(&claims.placed_v2)
 }
 
-/// The v3 writes that members said would never happen; their values are unique.
+/// The v3 puts that failed definitely, and so must never take effect. Their unique values identify them.
 fn refused_writes(history: &History) -> Vec<(&Operation, &v3::Write)> {
     let operations = history.operations().iter();
     operations

@@ -12,7 +12,7 @@ use crate::describe::Time;
 /// Lists each rule once, for the type and for `Rule::ALL`.
 macro_rules! rules {
     ($($rule:ident,)*) => {
-        /// See the module.
+        /// An invariant that the simulator checks.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[allow(missing_docs, reason = "`sentence` explains each")]
         pub enum Rule {
@@ -103,11 +103,11 @@ rules! {
     Cleanup,
 }
 
-/// How often a rule was judged, and how often it was excused.
+/// How often a rule was checked, and how often it was waived.
 type Tally = (Rule, [u64; 2]);
 
 thread_local! {
-    /// By the number of the rule. Each run has a thread of its own.
+    /// Indexed by the rule's discriminant. Each run has its own thread, so these are the counts of one run.
     static TALLIES: RefCell<Vec<Option<Tally>>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -269,7 +269,7 @@ impl Rule {
         if condition { Ok(()) } else { Err(self.broken(&observed())) }
     }
 
-    /// The same, unless the rule is waived on this occasion.
+    /// Like `require`, but waives the rule if `is_excused`.
     pub(crate) fn require_unless(
         self,
         is_excused: bool,
@@ -307,7 +307,7 @@ impl Rule {
         TALLIES.take().into_iter().flatten()
     }
 
-    /// The same of something that happened earlier, at this time.
+    /// Like `require`, for something that happened at an earlier `time`.
     ///
     /// # Errors
     /// If `condition` does not hold.
@@ -336,7 +336,7 @@ impl Violation {
     }
 }
 
-/// Names the rule of a check whose violations name none.
+/// Attributes a violation to a rule, unless it already names one.
 pub(crate) trait Under {
     fn under(self, rule: Rule) -> Self;
 }

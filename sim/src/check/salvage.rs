@@ -12,13 +12,15 @@ use crate::disk::Disk;
 
 type Ledger = BTreeMap<Index, Entry>;
 
-/// Before a start on a damaged disk. Returns the index up to which its own files can be salvaged.
+/// Checks the salvage of a damaged disk before a start. Returns the index up to which the member's current
+/// files can be salvaged.
 pub(crate) fn before_start(seat: usize, disk: &Disk, ledger: &Ledger) -> Result<Index, Violation> {
     check(seat, disk.with_more_damage().salvage_own(), ledger)?;
     check(seat, disk.salvage_own(), ledger)
 }
 
-/// After that start, however far it came, the same can be salvaged from some files of the disk.
+/// Checks that after a start, even an interrupted one, the current or the set-aside files can still be
+/// salvaged up to `before`.
 pub(crate) fn after_start(seat: usize, disk: &Disk, before: Index, ledger: &Ledger) -> Verdict {
     let mut after = check(seat, disk.salvage_own(), ledger)?;
     if let Some(salvaged) = disk.salvage_set_aside() {
@@ -43,7 +45,8 @@ pub(crate) fn check_complete(seat: usize, disk: &Disk, recovered: &Replica) -> V
     })
 }
 
-/// The state at this index was outvoted and is replaced. Its copy must survive a power cut.
+/// Checks that a state that is replaced because it differs from the quorum's has a copy at `index` that
+/// survives a power cut.
 pub(crate) fn check_outvoted(seat: usize, disk: &Disk, index: Index, ledger: &Ledger) -> Verdict {
     let kept = disk.salvage_outvoted().map(|it| check(seat, it, ledger)).transpose()?;
     Rule::SetAside.require(kept == Some(index), || {

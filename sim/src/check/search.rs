@@ -1,8 +1,8 @@
-//! A full search for an order that explains a small history of one register.
+//! An exhaustive linearizability check for a small history of one register.
 //!
-//! No witness is needed: every order that respects real time is tried, remembering which sets of
-//! operations led to which value (Wing and Gong 1993, with Lowe's memory). Exponential at worst,
-//! hence for samples of at most 64 operations.
+//! It does not use the log. It tries every order that respects real time, and caches which sets of operations
+//! led to which value (Wing and Gong 1993, with Lowe's memoization). The worst case is exponential, so
+//! samples have at most 64 operations.
 
 use std::collections::BTreeSet;
 
@@ -11,9 +11,9 @@ use super::{Verdict, Violation};
 /// What was done to the register, and what was seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// This became its value; none is a removal.
+    /// A write of this value. `None` is a deletion.
     Write(Option<u64>),
-    /// This was its value.
+    /// A read that returned this value.
     Read(Option<u64>),
 }
 
@@ -22,16 +22,16 @@ pub enum Action {
 pub struct Operation {
     /// When it began.
     pub started: u64,
-    /// When its answer came; never, if it may or may not have happened.
+    /// When its response arrived. `None` if it is unknown whether the operation took effect.
     pub ended: Option<u64>,
-    /// See there.
+    /// What the operation wrote or read.
     pub action: Action,
 }
 
 /// The most operations that one search takes.
 pub const OPERATIONS_MAX: usize = 64;
 
-/// Looks for an order.
+/// Searches for a linearization of the operations.
 ///
 /// # Errors
 /// When there is none.

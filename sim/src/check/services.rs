@@ -1,8 +1,8 @@
-//! What tenants were told is what the models say at some place of the log while they waited.
+//! Checks that each response to a tenant matches the models at some log index during the call.
 //!
-//! Refusals, tokens and grants name no revision by which to find their place. So each answer comes
-//! with the stretch of the log that its member can have gone by, and the log is replayed: an answer
-//! that no state of its stretch explains is wrong. A write is explained only by an entry of its own.
+//! Errors, tokens and lease grants carry no revision that would place them in the log. So each response comes
+//! with the range of indexes at which its member can have served it. The log is replayed, and a response that
+//! no state in its range explains is a violation. A write is explained only by its own entry.
 
 use quorra_core::raft::{Entry, Index};
 use quorra_core::replica::{Read, Request};
@@ -18,7 +18,7 @@ use crate::model::{contest, v3::Change};
 use crate::restored::{Authorship, Restored};
 use crate::tenants::{Ask, Told, hash};
 
-/// Something that a tenant was told, and when.
+/// A tenant's request, its response, and the range of the log in which it was served.
 #[derive(Debug)]
 pub(crate) struct Observation {
     /// The call's number and the seat of its member.
@@ -28,45 +28,49 @@ pub(crate) struct Observation {
     pub(crate) ask: Ask,
     pub(crate) token: Option<String>,
     pub(crate) told: Told,
-    /// How far his member had applied the log when he asked, at least.
+    /// A lower bound for the member's applied index when the request was sent.
     pub(crate) first: Index,
-    /// How far any member had: what is linearizable shows no less.
+    /// The highest applied index of any member when the request was sent. A linearizable call must observe
+    /// it.
     pub(crate) fresh: Index,
-    /// How far his member had when he was told, at most.
+    /// An upper bound for the member's applied index when the response arrived.
     pub(crate) last: Index,
-    /// Logins up to here may be unknown to it: tokens survive neither a start nor a leader's snapshot.
+    /// The member may have lost the logins up to this index: simple tokens survive neither a restart nor the
+    /// installation of a snapshot.
     pub(crate) forgotten: Index,
 }
 
 /// An observation that is not explained yet.
 struct Pending<'a> {
     seen: &'a Observation,
-    /// Whom the member may have taken him for: that is found out first, and his rights later.
+    /// The identities that the member may have resolved the token to. Authentication precedes authorization,
+    /// so the two can see different states.
     callers: Vec<Caller>,
-    /// In what a snapshot differs from the state that it says it is of.
+    /// The part in which a downloaded snapshot differs from the models at its index.
     difference: Option<&'static str>,
     /// The last state that explains it, and that was outdated when the call began.
     stale_at: Option<Index>,
 }
 
-/// The models behind one entry.
+/// The models after applying the entry at `index`.
 struct State {
     index: Index,
     models: Models,
     queues: contest::Model,
     past: Vec<Change>,
-    /// Of each revision.
+    /// The time and the user of each revision.
     authorships: Vec<Authorship>,
-    /// The newest entry that has changed users, roles or the switch.
+    /// The newest entry that has changed users or roles, or has enabled or disabled authentication.
     rules_changed: Index,
-    /// The entry's command and what came of it, until it has explained an answer.
+    /// The entry's command and result, until they are matched with a response.
     unclaimed: Option<(Command, V3Outcome)>,
 }
 
-/// Judges all that tenants were told.
+/// Checks all responses that tenants have received.
 ///
 /// # Errors
-/// At the first answer that nothing explains.
+///
+/// When no state explains a response.
 pub(crate) fn check(ledger: &[&Entry], observations: &[Observation]) -> Verdict {
     let begin = |seen| Pending { seen, callers: Vec::new(), difference: None, stale_at: None };
     // Of two equal writes, the one that ended first gets the first entry.
@@ -208,7 +212,7 @@ impl State {
         let needs = needs_of(&seen.ask);
         let is_judged = |judgement| {
             pending.callers.iter().any(|caller| match (caller, &seen.ask, &seen.told) {
-                // A running watch goes by who he is, however old his token.
+                // A running watch is authorized by user name, even if its token's auth revision is outdated.
                 (
                     Caller::User { name, .. },
                     Ask::Watch(_),
@@ -223,7 +227,7 @@ impl State {
         };
         match (&seen.ask, &seen.told) {
             (Ask::LogIn { user, password }, told) => self.explains_login(user, password, told),
-            // The rules have changed between the question and the file's beginning.
+            // The auth state changed between the request and the start of the snapshot.
             (Ask::Snapshot, Told::Refused(Error::Auth(Refusal::OldRevision))) => {
                 rights.rules.enabled && self.rules_changed > seen.first
             }
@@ -238,7 +242,7 @@ impl State {
         }
     }
 
-    /// Whose a token is; none if it does not count.
+    /// The user that a token belongs to. `None` if the token is invalid.
     fn identify(&self, token: &str) -> Option<Caller> {
         let rights = &self.models.rights;
         let (name, revision) = match token.split_once('@') {
@@ -261,7 +265,7 @@ impl State {
         }
     }
 
-    /// Of a caller who may have what he asks.
+    /// Whether this state explains the response to a read. The caller is already authorized.
     fn explains_read(&self, ask: &Ask, told: &Told) -> bool {
         let v3 = &self.models.v3;
         match (ask, told) {
@@ -275,10 +279,10 @@ impl State {
                 }
             }
             (Ask::LeaseKeys(lease), Told::Keys(Some(keys))) => *keys == v3.attached(*lease),
-            // Whether a lease still has time is for the leader's clock to say.
+            // Whether a lease has expired depends on the leader's clock, which the models do not have.
             (Ask::LeaseKeys(_), Told::Keys(None))
             | (Ask::Store(Request::LeaseTime { .. }) | Ask::Watch(_), Told::Done) => true,
-            // Nobody hears of what has happened since he lost the right to.
+            // A watch must not deliver revisions from after its user lost the permission.
             (Ask::Watch(_), Told::At(revision)) => *revision <= v3.revision(),
             _ => false,
         }
@@ -316,7 +320,7 @@ impl State {
     }
 }
 
-/// Whether a command is the one that he asked for, in his name, and came to what he was told.
+/// Whether a command matches the pending call in its request, its caller and its result.
 fn is_own((command, outcome): &(Command, V3Outcome), pending: &Pending<'_>) -> bool {
     let is_asked = match (&pending.seen.ask, &command.body) {
         (Ask::Store(Request::Write(asked)), body) => asked == body,
@@ -348,7 +352,7 @@ fn as_told(answer: &Answer) -> Answer {
     told
 }
 
-/// The entry that a simple token was given by.
+/// The index of the login entry that issued a simple token.
 fn login_of(token: &str) -> Option<Index> {
     token.split_once('.')?.1.parse().ok().map(Index)
 }
@@ -368,7 +372,7 @@ fn needs_of(ask: &Ask) -> Vec<Need> {
     }
 }
 
-/// Whether even a refusal must go by all that was committed when it was asked.
+/// Whether the response, even an error, must reflect everything committed before the request was sent.
 fn is_linearizable(ask: &Ask) -> bool {
     match ask {
         Ask::Store(Request::Read(

@@ -1,7 +1,7 @@
-//! A member's disk holds no more than its state needs, however long it has run.
+//! Checks that a member's disk usage is bounded by its state, however long it has run.
 //!
-//! Checkpoints go on, and what they cover is removed: so the log is never much longer than what
-//! makes the next checkpoint due and what is kept for lagging followers.
+//! A member keeps taking checkpoints and removes the log that they cover. So the log never much exceeds the
+//! checkpoint threshold plus the entries retained for lagging followers.
 
 use std::collections::BTreeMap;
 
@@ -12,21 +12,22 @@ use super::{Verdict, require};
 use crate::disk::Disk;
 use crate::faults::Knobs;
 
-/// What an entry takes in the log at most: no simulated member takes a larger request.
+/// The maximum size of a log entry: no simulated member accepts a larger request.
 const ENTRY_BYTES: u64 = 64 << 10;
-/// The largest item of a checkpoint shows the values of two entries.
+/// The largest item of a checkpoint holds the values of two entries.
 const ITEM_BYTES: u64 = 2 * ENTRY_BYTES + 1_024;
-/// What a record has beside its payload, with room to spare.
+/// A generous estimate of a WAL record's overhead beyond its payload.
 const RECORD_BYTES: u64 = 200;
 /// A segment may be half empty, because the next record did not fit it.
 const WASTE: u64 = 2;
-/// The first segment, the last, the prepared one, and one on its way.
+/// Extra segments that are allowed: the first, the last, the preallocated one, and one in transition.
 const SEGMENTS_SPARE: u64 = 4;
-/// The newest, the one before it while somebody is sent it, and the one that is being written.
+/// The newest checkpoint, the previous one while it is sent to a follower, and the one being written.
 const CHECKPOINTS_MAX: usize = 3;
 
-/// What a member that had time to clean up should have removed; empty if nothing. It has applied
-/// the whole ledger. Each of its `starts` may have left a segment that is hardly used.
+/// Describes excess data on the disk of a member that has had time to clean up. Empty if there is none.
+///
+/// The member must have applied the whole ledger. Each of its `starts` may have left a nearly empty segment.
 #[must_use]
 pub fn overgrown(
     disk: &Disk,
@@ -36,16 +37,17 @@ pub fn overgrown(
 ) -> String {
     let (status, base) = (replica.status(), replica.raft().base().index);
     let sizes = |from: Index| ledger.range(from.next()..).map(|(_, entry)| entry.payload.len());
-    // The newest checkpoint stands here, or earlier if the log is shorter than what may be kept.
+    // The newest checkpoint is at this index, or earlier if the log is shorter than the retention limit.
     let checkpoint = Index(base.0 + knobs.entries_kept(status.member));
-    // A snapshot that replaces an outvoted state leaves the log as it is.
+    // A snapshot that replaces a divergent state leaves the log as it is.
     let checkpoint = checkpoint.max(Index(disk.newest_checkpoint()));
     let uncovered = sizes(checkpoint).sum::<usize>() as u64;
     let due = knobs.checkpoint_log_bytes.max(status.state_bytes);
     if uncovered > due {
         return format!("no checkpoint covers {uncovered} bytes, and one is due after {due}");
     }
-    // A start knows the log from the checkpoint on; what was kept before it is there as well.
+    // After a restart, the log's base is the checkpoint, but the entries retained before it are still on
+    // disk.
     let kept_from = Index(base.0.saturating_sub(knobs.entries_kept(status.member)));
     let needed: u64 = sizes(kept_from).map(|payload| payload as u64 + RECORD_BYTES).sum();
     let most = WASTE * needed + (SEGMENTS_SPARE + starts) * disk.largest_segment();
@@ -59,7 +61,7 @@ pub fn overgrown(
     }
 }
 
-/// No chunk of a checkpoint is longer than a start reads: what fills one, and an item.
+/// Checks that no chunk of a checkpoint is longer than recovery accepts: the chunk size plus one item.
 ///
 /// # Errors
 /// When one is longer.

@@ -1,21 +1,21 @@
-//! What a running member shows of itself.
+//! The state of a running member that checkers can observe.
 
 use quorra_core::raft::{Index, Term};
 
-/// See the module.
+/// A member's Raft position and state hash after a turn.
 #[derive(Clone, Copy, Debug)]
 pub struct View {
     /// The present term.
     pub term: Term,
     /// Whether it leads in that term.
     pub leads: bool,
-    /// What it knows to be committed.
+    /// Its commit index.
     pub commit_index: Index,
-    /// What it has applied.
+    /// Its applied index.
     pub applied_index: Index,
     /// Its last entry.
     pub last_index: Index,
-    /// What its log begins behind.
+    /// The index just before the first entry of its log.
     pub base_index: Index,
     /// The hash of its state, and the index that the hash belongs to; none while an entry is
     /// half applied.

@@ -10,7 +10,7 @@ use super::{Rule, Verdict};
 use crate::describe::{Describe, list};
 use crate::model::v3::{Change, holds};
 
-/// What one watch has asked for, and got.
+/// The request of one watch, and the responses that it has received.
 #[derive(Clone, Debug)]
 pub(crate) struct Watch {
     pub(crate) call: usize,
@@ -18,22 +18,22 @@ pub(crate) struct Watch {
     pub(crate) filter: Filter,
     /// It asks for the previous value with each event.
     pub(crate) wants_previous: bool,
-    /// The revision that it asked to begin with; zero for whatever comes next.
+    /// The requested start revision. Zero starts after the current revision.
     pub(crate) start: i64,
     /// The newest revision when it began.
     pub(crate) opened: Option<i64>,
-    /// With the time of each.
+    /// The responses, each with its arrival time.
     pub(crate) responses: Vec<(u64, Response)>,
     pub(crate) end: Option<End>,
 }
 
 #[derive(Clone, Debug)]
 pub(crate) enum Response {
-    /// Each with its previous value, if that was sent.
+    /// Events, each with its previous value if that was sent.
     Events(Vec<(Change, Option<Record>)>),
     /// Nothing is missing up to this revision.
     Progress(i64),
-    /// The member had this revision, and has sent nothing for long since.
+    /// The member had reached this revision, and then sent nothing for a long time.
     Silence(i64),
 }
 
@@ -75,7 +75,7 @@ impl Response {
 }
 
 impl Watch {
-    /// Without a filter and without previous values.
+    /// A watch without a filter and without previous values.
     pub(crate) fn new(interval: Interval, start: i64) -> Self {
         let (filter, responses) = (Filter::default(), Vec::new());
         Self {
@@ -90,14 +90,15 @@ impl Watch {
         }
     }
 
-    /// The same watch, from behind what it has heard, or what there is.
+    /// A watch that resumes this one after its last delivered revision, or at the compaction revision if that
+    /// is later.
     pub(crate) fn resumed(&self) -> Self {
         let oldest = if let Some(End::Compacted(_, revision)) = self.end { revision } else { 0 };
         let fresh = Self::new(self.interval.clone(), self.next().max(oldest));
         Self { filter: self.filter, wants_previous: self.wants_previous, ..fresh }
     }
 
-    /// Whether it should have heard more by now.
+    /// Whether the watch still waits to be created, or for an event among `changes`.
     pub(crate) fn is_behind(&self, changes: &[Change]) -> bool {
         let is_due = self.due(changes, self.next(), i64::MAX).next().is_some();
         self.end.is_none() && (self.opened.is_none() || is_due)
@@ -125,12 +126,12 @@ impl Watch {
         }
     }
 
-    /// The first revision that it has not heard of.
+    /// The first revision that the watch's responses do not cover.
     pub(crate) fn next(&self) -> i64 {
         self.responses.iter().map(|(_, response)| response.last() + 1).fold(self.first(), i64::max)
     }
 
-    /// Compares it with all changes, in order, and with the revisions of all compactions.
+    /// Checks the responses against all changes, in order, and the revisions of all compactions.
     pub(crate) fn check(&self, changes: &[Change], compactions: &[i64]) -> Verdict {
         let (call, mut next) = (self.call, self.first());
         for (time, response) in &self.responses {

@@ -1,7 +1,7 @@
-//! The gate on the rules: each must be judged often, and seldom excused.
+//! The coverage gate for rules: each must be checked ("judged") often, and waived ("excused") rarely.
 //!
-//! CI runs the core world and the fleet as two commands. Each rule belongs to one of them, which must judge it
-//! often enough. The limit on excuses holds in both.
+//! CI runs the core world and the fleet as two commands. Each rule belongs to one of them, which must check
+//! it often enough. The limit on waivers applies to both.
 
 use crate::check::Rule;
 use crate::options::World;

@@ -9,7 +9,7 @@ use quorra_core::store::v2::auth::{
 type List = Option<Vec<String>>;
 type Outcome = Result<Changed, ChangeError>;
 
-/// Users and roles, and whether they count.
+/// The v2 users and roles, and whether authentication is enabled.
 #[derive(Clone, Debug, Default)]
 pub struct Model {
     users: BTreeMap<String, (PasswordHash, List)>,
@@ -23,7 +23,7 @@ fn sorted(list: &List, add: &[String], remove: &[String]) -> Vec<String> {
     all.cloned().collect::<BTreeSet<String>>().into_iter().collect()
 }
 
-/// The first of these that is there already, or comes twice.
+/// The first item of `add` that is already in `list`, or that occurs twice in `add`.
 fn duplicate<'a>(list: &List, add: &'a [String]) -> Option<&'a String> {
     let known: Vec<&String> = list.iter().flatten().collect();
     let mut seen = BTreeSet::new();
@@ -38,7 +38,7 @@ fn covers(pattern: &str, key: &str, recursive: bool) -> bool {
 }
 
 impl Model {
-    /// Whether the rules count.
+    /// Whether authentication is enabled.
     #[must_use]
     pub fn is_enabled(&self) -> bool {
         self.enabled
@@ -82,7 +82,7 @@ impl Model {
         roles.iter().flatten().cloned().chain(root).collect()
     }
 
-    /// Carries out a change that somebody asked for: how many indices it takes, and its outcome.
+    /// Authorizes and applies a change. Returns how many v2 indexes it consumes, and its result.
     pub fn apply(&mut self, claim: Option<&Claim>, change: &Change) -> (u64, Outcome) {
         let caller = claim.map_or(&Caller::Guest, |claim| &claim.caller);
         if self.enabled && !self.roles_of(caller).iter().any(|role| role == "root") {

@@ -1,7 +1,7 @@
-//! Locks and elections as queues: first come, first served.
+//! Locks and elections, modeled as FIFO queues.
 //!
-//! A contender joins the end of the queue of a name when his key is created, and leaves it when that
-//! is removed. The one at the head holds the lock, or leads; so there is never a second one.
+//! A contender joins the queue of a name when its key is created, and leaves when the key is deleted. The
+//! contender at the head holds the lock or is the leader, so there is at most one holder.
 
 use std::collections::BTreeMap;
 
@@ -13,14 +13,14 @@ use super::v3::Change;
 /// One attempt to get a lock, or to be elected.
 #[derive(Clone, Copy, Debug)]
 pub struct Contender {
-    /// What is contended for.
+    /// The name of the lock or election.
     pub name: &'static str,
-    /// Positive, and used for no other attempt.
+    /// The lease ID, which is positive and unique to this attempt.
     pub lease: i64,
 }
 
 impl Contender {
-    /// His key in the queue.
+    /// The contender's key in the queue.
     #[must_use]
     pub fn key(self) -> Bytes {
         format!("{}/{:x}", self.name, self.lease).into()
@@ -31,12 +31,12 @@ impl Contender {
 #[derive(Debug, Default)]
 pub struct Model {
     queues: BTreeMap<Vec<u8>, Vec<Record>>,
-    /// By which revision each key joined, also if it has left.
+    /// The revision at which each key first joined its queue. Kept after the key is deleted.
     joined: BTreeMap<Vec<u8>, i64>,
 }
 
 impl Model {
-    /// A key has changed, which may be a contender's.
+    /// Updates the queues for a changed key, which may be a contender's.
     pub fn follow(&mut self, Change { is_removal, record }: Change) {
         let Some(slash) = record.key().iter().position(|byte| *byte == b'/') else { return };
         let queue = self.queues.entry(record.key()[..slash].to_vec()).or_default();
@@ -50,19 +50,19 @@ impl Model {
         }
     }
 
-    /// Who holds the lock, or leads.
+    /// The record of the lock holder or election leader.
     #[must_use]
     pub fn head(&self, name: &str) -> Option<&Record> {
         self.queues.get(name.as_bytes())?.first()
     }
 
-    /// The revision by which he joined, if he ever did: his fencing token.
+    /// The revision at which the contender joined, if it ever did. This is its fencing token.
     #[must_use]
     pub fn joined(&self, contender: Contender) -> Option<i64> {
         self.joined.get(&contender.key()[..]).copied()
     }
 
-    /// Whether he is at the head, with the key that he joined with, and under his lease.
+    /// Whether the contender is at the head of its queue, with its original key and its own lease.
     #[must_use]
     pub fn is_held_by(&self, contender: Contender) -> bool {
         self.head(contender.name).is_some_and(|head| {
@@ -71,7 +71,7 @@ impl Model {
         })
     }
 
-    /// Whether he was in the queue, and is no more.
+    /// Whether the contender has joined its queue and left it again.
     #[must_use]
     pub fn has_left(&self, contender: Contender) -> bool {
         let (key, queue) = (contender.key(), self.queues.get(contender.name.as_bytes()));

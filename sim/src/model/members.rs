@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use quorra_core::identity::MemberId;
 use quorra_core::store::membership::{Change, Member};
 
-/// Who is a member, who was, and who only learns.
+/// The current members, the learners among them, and the removed members.
 #[derive(Clone, Debug, Default)]
 pub struct Model {
     members: BTreeSet<MemberId>,
@@ -37,7 +37,7 @@ impl Model {
         self.members.contains(&member)
     }
 
-    /// All of them, and whether each only learns.
+    /// All members, and whether each is a learner.
     #[must_use]
     pub fn roster(&self) -> BTreeSet<(MemberId, bool)> {
         self.members.iter().map(|id| (*id, self.learners.contains(id))).collect()
@@ -55,8 +55,8 @@ impl Model {
         })
     }
 
-    /// Carries out a change. Tells how many v2 indices it takes: none if it is refused, two for a
-    /// removal (the member and its attributes, as in etcd).
+    /// Applies a change. Returns how many v2 indexes it consumes: zero if it is rejected, two for a removal
+    /// (as in etcd), and otherwise one.
     pub fn apply(&mut self, change: &Change) -> usize {
         let removal = matches!(change, Change::Remove(_));
         usize::from(self.takes_effect(change)) * if removal { 2 } else { 1 }

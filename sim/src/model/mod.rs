@@ -1,7 +1,7 @@
-//! What correct stores would answer: a second, independent reading of etcd's rules.
+//! Reference models: an independent implementation of etcd's semantics, which gives the expected responses.
 //!
-//! The models are sequential and keep everything: plain maps, linear scans, whole histories. They
-//! share the vocabulary of requests and answers with the core, and no code beyond that.
+//! The models are sequential and keep everything: plain maps, linear scans, whole histories. They share only
+//! the request and response types with the core.
 
 pub mod auth;
 pub mod contest;

@@ -1,7 +1,7 @@
-//! v3's users, roles and rights as plain sets: the reference evaluator.
+//! The reference model of v3 users, roles and permissions.
 //!
-//! A request is turned into the list of what it needs, and each need is held against every
-//! permission. Nothing is merged, sorted or cached, as the members do it.
+//! A request is translated into a list of requirements, and each is checked against every permission. Unlike
+//! the real implementation, the model does not merge, sort or cache permissions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,10 +14,10 @@ use quorra_core::store::v3::{Interval, LeaseId, Op, Txn, Write};
 
 use super::v3::{self, holds};
 
-/// One thing that a request needs.
+/// One requirement for a request to be authorized.
 #[derive(Clone, Debug)]
 pub enum Need {
-    /// A caller who has said who he is.
+    /// An authenticated caller.
     Name,
     /// The role `root`.
     Root,
@@ -27,7 +27,7 @@ pub enum Need {
     Lease(LeaseId, Access),
 }
 
-/// What a command needs, in the order in which it is looked at.
+/// The requirements of a command, in the order in which they are checked.
 #[must_use]
 pub fn needs(body: &Body) -> Vec<Need> {
     match body {
@@ -41,7 +41,7 @@ pub fn needs(body: &Body) -> Vec<Need> {
     }
 }
 
-/// What a transaction needs, whichever of its lists is taken.
+/// The requirements of a transaction. Both branches count, regardless of which one runs.
 #[must_use]
 pub fn needs_of_txn(txn: &Txn) -> Vec<Need> {
     let compares = txn.compares.iter().map(|it| Need::Keys(it.interval.clone(), Access::Read));
@@ -61,12 +61,12 @@ fn needs_of_op(op: &Op) -> Vec<Need> {
     needs
 }
 
-/// Users, roles, and whether they count: what a snapshot holds of them.
+/// The part of the auth state that a snapshot contains.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rules {
-    /// Whether they count.
+    /// Whether authentication is enabled.
     pub enabled: bool,
-    /// How often they were changed: their revision less one.
+    /// The auth revision minus one.
     pub changes: u64,
     /// Each user's password and roles.
     pub users: BTreeMap<String, (Option<PasswordHash>, BTreeSet<String>)>,
@@ -74,12 +74,12 @@ pub struct Rules {
     pub roles: BTreeMap<String, BTreeMap<(Bytes, Bytes), Access>>,
 }
 
-/// See the module.
+/// The v3 auth state, including the simple tokens.
 #[derive(Clone, Debug, Default)]
 pub struct Model {
-    /// See there.
+    /// The users and roles, and whether authentication is enabled.
     pub rules: Rules,
-    /// Whose simple tokens count, by the entry of the login.
+    /// The user of each valid simple token, by the index of its login entry.
     pub logins: BTreeMap<Index, String>,
 }
 
@@ -94,10 +94,11 @@ impl Model {
         self.rules.changes + 1
     }
 
-    /// Carries out a change that its caller may make.
+    /// Applies a change that is already authorized.
     ///
     /// # Errors
-    /// Why nothing has changed.
+    ///
+    /// When the change is invalid. The state is then unchanged.
     pub fn apply(&mut self, change: &Change) -> Result<(), Refusal> {
         let Rules { enabled, changes, users, roles } = &mut self.rules;
         let harms_root = match change {
@@ -166,25 +167,27 @@ impl Model {
         Ok(())
     }
 
-    /// Whether a user may log in with the password of this hash.
+    /// Checks a login with the password of this hash.
     ///
     /// # Errors
-    /// Why not.
+    ///
+    /// When authentication is disabled, the user is unknown, or the password is wrong.
     pub fn authenticate(&self, user: &str, hash: &PasswordHash) -> Result<(), Refusal> {
         demand(self.rules.enabled, Refusal::NotEnabled)?;
         let known = self.rules.users.get(user).and_then(|(hash, _)| hash.as_ref());
         demand(known == Some(hash), Refusal::WrongPassword)
     }
 
-    /// Whether a caller has all that is needed.
+    /// Authorizes a caller.
     ///
     /// # Errors
-    /// The first refusal.
+    ///
+    /// At the first requirement that the caller does not meet.
     pub fn judge(&self, caller: &Caller, needs: &[Need], store: &v3::Model) -> Result<(), Refusal> {
         self.judge_with(caller, needs, |lease| store.attached(lease))
     }
 
-    /// The same, where `attached` gives the keys of a lease.
+    /// Like `judge`, with `attached` to look up the keys of a lease.
     pub(crate) fn judge_with(
         &self,
         caller: &Caller,
@@ -214,8 +217,8 @@ impl Model {
         })
     }
 
-    /// The first key that is not covered is the interval's first, or the first behind a permission:
-    /// it is enough to try those.
+    /// Whether the roles grant `access` to all of `wanted`. The first uncovered key would be the start of
+    /// `wanted` or the first key after a granted range, so only those are tested.
     fn covers(&self, held: &BTreeSet<String>, wanted: &Interval, access: Access) -> bool {
         let granted: Vec<Interval> = held
             .iter()

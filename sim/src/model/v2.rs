@@ -25,7 +25,7 @@ pub struct Model {
     nodes: BTreeMap<Bytes, Node>,
 }
 
-/// Nothing is set or created to expire before 2000-01-01: it never does.
+/// A set or create ignores an expiration time before 2000-01-01, so that the node never expires.
 const NEVER_BEFORE: i64 = 946_684_800_000_000_000;
 
 type EventOrError = Result<Event, Error>;
@@ -51,7 +51,7 @@ impl Model {
         self.index
     }
 
-    /// Something took an index and left no node that anyone can see.
+    /// Consumes an index without changing a visible node, as membership and auth changes do.
     pub fn touch(&mut self) {
         self.index += 1;
     }
@@ -72,7 +72,7 @@ impl Model {
         }
     }
 
-    /// The node, or which component is missing, or is a file on the way.
+    /// Looks up a node. An error names the first path component that is missing or is not a directory.
     fn find(&self, path: &Path) -> Result<Node, Error> {
         let path = path.as_bytes();
         if path == b"/" {
@@ -93,7 +93,7 @@ impl Model {
         unreachable!("the last component ends the path")
     }
 
-    /// Answers a read, at no time in particular.
+    /// Serves a read. The event has no timestamp.
     ///
     /// # Errors
     /// When there is no such node.
@@ -320,7 +320,7 @@ impl Model {
         self.clock = now;
         let overdue = self.nodes.iter().filter_map(|(key, node)| {
             let until = node.expiration.filter(|until| *until <= now)?;
-            // Nodes of one time go by the age of their directories, then by name.
+            // Nodes with the same deadline expire in the order of their directories' creation, then by name.
             let directory = parent(key);
             let age = self.nodes.get(directory).map_or(0, |directory| directory.created);
             Some(((until, age, Bytes::copy_from_slice(directory)), key.clone(), node.clone()))

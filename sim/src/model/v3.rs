@@ -19,24 +19,24 @@ struct Version {
     lease: i64,
 }
 
-/// What a watch is told.
+/// A watch event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// The key is gone, and its record says only when.
+    /// Whether the key was deleted. The record then has only the key and the revision of the deletion.
     pub is_removal: bool,
-    /// The key as it is now.
+    /// The key's record after the change.
     pub record: Record,
 }
 
 impl Change {
-    /// That revision has removed this key.
+    /// The deletion of a key at a revision.
     #[must_use]
     pub fn removal(key: &[u8], revision: i64) -> Self {
         Self { is_removal: true, record: Record::new(0, revision, 0, 0, key, b"") }
     }
 }
 
-/// A v3 store that forgets nothing, though it refuses to tell.
+/// A v3 store that keeps all history. Compaction only makes it reject reads of older revisions.
 #[derive(Clone, Debug)]
 pub struct Model {
     revision: i64,
@@ -45,7 +45,7 @@ pub struct Model {
     keys: BTreeMap<Bytes, Vec<Version>>,
     /// By which entry each lease was granted.
     leases: BTreeMap<LeaseId, Index>,
-    /// What was changed last, in order; of one revision alone.
+    /// The changes of the newest revision, in order.
     newest: Vec<(Bytes, Version)>,
 }
 
@@ -66,7 +66,7 @@ pub fn holds(interval: &Interval, key: &Bytes) -> bool {
     }
 }
 
-/// Whether an operation may be refused, when it may already have changed something.
+/// Whether an operation can fail, so that partial changes may have to be rolled back.
 fn can_fail(op: &Op) -> bool {
     match op {
         Op::Range(range) => range.revision != 0,
@@ -76,7 +76,7 @@ fn can_fail(op: &Op) -> bool {
     }
 }
 
-/// A write in progress: what it changed shows to its own later steps under the coming revision.
+/// A write in progress. Its later operations see its earlier changes, at revision `coming`.
 struct Step {
     coming: i64,
     changed: bool,
@@ -185,7 +185,7 @@ impl Model {
         })
     }
 
-    /// Grants a lease, unless there is one of that name.
+    /// Grants a lease, unless its ID is in use.
     pub fn grant(&mut self, lease: LeaseId, at: Index) {
         self.leases.entry(lease).or_insert(at);
     }
@@ -196,7 +196,7 @@ impl Model {
         self.leases.get(&lease).copied()
     }
 
-    /// Ends a lease with its keys.
+    /// Revokes a lease, and deletes its keys.
     pub fn revoke(&mut self, lease: LeaseId) {
         self.leases.remove(&lease);
         let all = Interval::From(Bytes::from_static(b"\0"));

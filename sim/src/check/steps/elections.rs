@@ -18,7 +18,7 @@ type Leader = (MemberId, Term);
 #[derive(Debug, Default)]
 pub(super) struct Elections {
     leader: Option<Leader>,
-    /// Until then, this member must keep that leader.
+    /// The member must not give up `leader` before this time.
     loyal_until: Instant,
     /// The candidates and terms that have requested a pre-vote while this member was free to grant it.
     requests: BTreeSet<(MemberId, Term)>,

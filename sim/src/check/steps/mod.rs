@@ -47,7 +47,7 @@ impl Steps {
         self.elections.after_input(replica, now.monotonic, sender)
     }
 
-    /// The replica has taken all inputs of the turn.
+    /// Runs after the replica has processed all inputs of the turn.
     pub(crate) fn end_turn(&mut self, replica: &Replica) -> Verdict {
         self.reads.count_confirmations(replica);
         self.renewals.check_proposals(replica)

@@ -1,8 +1,9 @@
-//! Who has confirmed a linearizable read or a lease request.
+//! Checks that a quorum confirms the leadership before a linearizable read or a lease request is served.
 //!
 //! A leader may respond once a quorum of voters has acknowledged a heartbeat that it sent after the request
-//! had arrived. A follower that forwards a read counts for that read. A follower may respond once the leader
-//! has confirmed a request that was sent after the read had arrived. Time is counted in turns of the process.
+//! had arrived. A follower that forwards a read counts towards the quorum for that read. A follower may
+//! respond once the leader has confirmed a request that was sent after the read had arrived. Time is counted
+//! in turns of the process.
 
 use std::collections::BTreeMap;
 
@@ -43,7 +44,7 @@ pub(super) struct Reads {
     confirmed: u64,
     /// The peers whose reads have arrived in this turn, and that were a quorum with this leader then.
     sufficient: Vec<MemberId>,
-    /// A leader has responded to a lease request in this turn. That was judged there.
+    /// A leader's lease response has arrived in this turn. It was checked at that leader.
     has_lease_response: bool,
 }
 

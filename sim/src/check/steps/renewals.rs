@@ -29,11 +29,11 @@ pub(super) struct Renewals {
     now: Instant,
     /// When each keep-alive first arrived.
     arrived: BTreeMap<Caller, Instant>,
-    /// The end that was promised in a term, by the entry that granted the lease.
+    /// The expiry time that keep-alives have promised, by term and by the index of the lease's grant.
     promised: BTreeMap<(Term, Index), Instant>,
     /// The end of the log after the last turn.
     last: Index,
-    /// Another leader has responded in this turn. That was judged there.
+    /// A leader's lease response has arrived in this turn. It was checked at that leader.
     is_relaying: bool,
 }
 
