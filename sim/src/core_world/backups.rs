@@ -103,7 +103,7 @@ impl CoreWorld {
         Ok(())
     }
 
-    /// The backup of a healed cluster becomes complete, and its restore points are the log's states.
+    /// Checks that the backup catches up after the faults end, and that its restore points match the log.
     pub(super) fn check_backups(&mut self) -> Verdict {
         let Some(last) = self.backups.as_ref().and_then(|_| last_command(self.consensus.ledger()))
         else {

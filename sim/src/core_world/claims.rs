@@ -1,9 +1,8 @@
-//! Claims against the platter: what a member promises must be what its disk holds.
+//! Checks that what a member claims in a message is durable on its disk.
 //!
-//! At a sample of the promises that leave a member, its disk is copied as a power cut at that
-//! moment would leave it at worst, and a member is recovered from the copy. It must know the vote,
-//! hold the entry, or stand on the snapshot that was promised. An answer to a
-//! client promises as much: a restart never shows an older state.
+//! For a sample of the outgoing claims, the disk is copied as a worst-case power cut would leave it, and a
+//! replica is recovered from the copy. That replica must have the claimed vote, entry or snapshot. Responses
+//! to clients are checked in the same way, because a member must never serve an older state after a restart.
 
 use quorra_core::identity::MemberId;
 use quorra_core::raft::{HardState, Index, Message, Term};
@@ -47,7 +46,7 @@ impl Claim {
 }
 
 impl CoreWorld {
-    /// Checks a promise, one in so many.
+    /// Checks a random sample of the claims against a recovered copy of the sender's disk.
     pub(super) fn check_claim(&mut self, seat: usize, to: MemberId, message: &Message) -> Verdict {
         let from = self.members[seat].id();
         let Some(claim) = Claim::of(from, to, message) else { return Ok(()) };
@@ -65,8 +64,8 @@ impl CoreWorld {
         })
     }
 
-    /// Checks that a power cut right after an answer would not take back what it shows, one in so
-    /// many.
+    /// Checks, for a random sample of responses, that the applied entries would survive an immediate power
+    /// cut.
     pub(super) fn check_shown(&mut self, seat: usize) -> Verdict {
         let Some(replica) = self.members[seat].replica() else { return Ok(()) };
         let applied = replica.status().applied_index;

@@ -1,4 +1,4 @@
-//! Clients: each asks one thing at a time of some member, and remembers what it was told.
+//! Simulated clients. Each sends one request at a time to some member, and the history records the response.
 
 use quorra_core::replica::{Input, Reply, Request, RequestId};
 
@@ -16,14 +16,14 @@ use crate::world::{Step, World};
 const CALL_INTERVAL: u64 = 10_000_000;
 const BURST: u64 = 25;
 
-/// A client that stays with its member while that runs.
+/// A client that usually stays with one member while that member runs.
 #[derive(Debug, Default)]
 pub(super) struct Client {
     seat: Option<usize>,
 }
 
 impl CoreWorld {
-    /// The client thinks, then goes on.
+    /// Schedules the client's next request after a random think time.
     pub(super) fn rest(&mut self, client: usize) {
         let think = self.chance.between(0, nanos(self.swarm.think_max));
         let paced = (self.history.operations().len() as u64).saturating_sub(BURST);
@@ -57,7 +57,7 @@ impl CoreWorld {
         self.operate(seat, request, |operation| Waiting::Client { client, operation });
     }
 
-    /// Asks a member for something that the history keeps.
+    /// Sends a request to a member, and records it in the history.
     pub(super) fn operate(
         &mut self,
         seat: usize,
@@ -71,7 +71,7 @@ impl CoreWorld {
         operation
     }
 
-    /// Asks a member for something.
+    /// Sends a request to a member without recording it in the history.
     pub(super) fn ask(&mut self, seat: usize, request: Request, waiting: Waiting) {
         if matches!(request, Request::TransferLeadership(_)) {
             self.disturb(Cause::Transfer, seat);
@@ -95,7 +95,7 @@ impl CoreWorld {
         Failed::of(&self.history.operations()[operation]).map_or(Ok(()), |it| it.check(self))
     }
 
-    /// The member ended: nobody will reply to what it was asked.
+    /// Marks the pending requests of a member that has exited as lost.
     pub(super) fn lose_requests(&mut self, seat: usize) {
         let lost: Vec<RequestId> =
             self.waiting.iter().filter(|(_, entry)| entry.0 == seat).map(|(id, _)| *id).collect();

@@ -12,7 +12,7 @@ use super::figure_8::Heard;
 use super::step::{Summary, Traffic};
 use crate::check::{Rule, Verdict, Violation};
 
-/// How often connections are looked after.
+/// The interval of `Event::Dial`, in nanoseconds.
 const DIAL_INTERVAL: u64 = 20_000_000;
 
 impl CoreWorld {
@@ -101,8 +101,8 @@ impl CoreWorld {
         self.tell(to, incarnation, |inbox| &mut inbox.peers, input);
     }
 
-    /// Connections come up between running members that reach each other; those over a cut link
-    /// break sooner or later.
+    /// Connects running members that can reach each other, and breaks connections over a cut link after a
+    /// random time. Also drives the operator's periodic work.
     pub(super) fn on_dial(&mut self) -> Verdict {
         self.queue.push(self.now + DIAL_INTERVAL, Event::Dial);
         for a in 0..self.members.len() {
@@ -129,7 +129,7 @@ impl CoreWorld {
         Ok(())
     }
 
-    /// Members refuse whom they know to be removed, and say so.
+    /// Simulates the handshake in which `by` rejects a peer that it knows to be removed, and reports why.
     fn tell_removed(&mut self, seat: usize, by: usize) {
         let (id, by) = (self.members[seat].id(), &self.members[by]);
         if by.replica().is_some_and(|by| by.membership().removed.contains(&id)) {

@@ -1,7 +1,8 @@
-//! An ending in which more disks fail than the cluster tolerates. It need not recover, but all that it
-//! still serves must be right.
+//! An alternative end of a run, in which more disks fail than the cluster tolerates. The cluster need not
+//! recover, but every response must still be correct.
 //!
-//! All damage is of a kind that a member can notice. Raft promises nothing if a quorum loses entries silently.
+//! All damage is of a kind that a member can detect. Raft guarantees nothing if a quorum loses entries
+//! silently.
 
 use super::CoreWorld;
 use crate::chance::nanos;
@@ -10,7 +11,7 @@ use crate::disk::Crash;
 use crate::world::{Step, World, disks, nemesis, processes};
 
 impl CoreWorld {
-    /// Whether this run ends that way.
+    /// Decides at random whether this run ends in a disaster.
     pub(super) fn draws_disaster(&mut self) -> bool {
         let has_silent_loss = self.shared.rolled_back.is_some()
             || self.members.iter().any(|it| it.disk.has_suffered());

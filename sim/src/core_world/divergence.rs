@@ -1,6 +1,6 @@
-//! A scene: a quorum reports another state hash than one member has, so that member replaces its state.
+//! A scene: a quorum reports a state hash that differs from one member's, so that member replaces its state.
 //!
-//! The reports are changed on their way to it. Its state is in fact correct, so all other checks still
+//! The reports are altered in transit. The member's state is in fact correct, so all other checks still
 //! apply, and the copy that it sets aside can be compared with a replay of the log.
 
 use quorra_core::limits::SET_ASIDE_STATES_MAX;

@@ -1,4 +1,4 @@
-//! What members want done: on their disks, to their peers, and for their clients.
+//! Performs the members' effects: disk operations, messages to peers, and responses to clients.
 
 use std::rc::Rc;
 
@@ -14,13 +14,13 @@ use crate::check::{Rule, Verdict, Violation, require};
 use crate::disk::Crash;
 use crate::world::{World, disks, processes};
 
-/// How soon a write is tried again that a member had no room for.
+/// The delay before a failed probe write is retried, in nanoseconds.
 const PROBE_INTERVAL: u64 = 100_000_000;
-/// More effects than this from one turn are work without bound.
+/// A turn with this many effects counts as unbounded work.
 const EFFECTS_MAX: usize = 20_000;
 
 impl CoreWorld {
-    /// Carries out a turn's effects in order; the process may die before it is through.
+    /// Performs a turn's effects in order. With `dies_after`, the process crashes after at most that many.
     pub(super) fn perform(
         &mut self,
         seat: usize,
@@ -67,7 +67,8 @@ impl CoreWorld {
                 disks::submit(self, seat, (lane, ticket, ops));
             }
             Effect::Read(id, read) => {
-                // The result of an abandoned read could be taken for that of a later one.
+                // If an ID were reused, the result of an abandoned read could be mistaken for that of a later
+                // one.
                 let process = self.members[seat].process.as_mut();
                 let is_new = process.is_none_or(|process| process.reads.insert(id.0));
                 Rule::Protocol.require(is_new, || format!("m{seat} uses {id:?} twice"))?;
@@ -135,8 +136,8 @@ impl CoreWorld {
         self.check_shown(seat)
     }
 
-    /// A large read is told node by node, of the moment when it was answered. What was applied
-    /// since, in the same turn, must not show.
+    /// Assembles a streamed v2 listing into one response. The listing must show the state at the time of the
+    /// reply, without entries that were applied later in the same turn.
     fn read_whole(&mut self, seat: usize, id: RequestId, reply: Reply) -> Reply {
         let (index, Ok(Response::V2Listing(listing))) = (reply.header.v2_index, &reply.outcome)
         else {

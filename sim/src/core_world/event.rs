@@ -1,4 +1,4 @@
-//! What can be going to happen in a world.
+//! The events of the core world.
 
 use quorra_core::disk::DiskRead;
 use quorra_core::identity::MemberId;
@@ -7,24 +7,24 @@ use quorra_core::replica::{JobId, Message, ReadId};
 use crate::backup_target::Pending;
 use crate::world::Planned;
 
-/// Something that is going to happen.
+/// A scheduled event.
 #[derive(Debug)]
 pub(super) enum Event {
-    /// A member's turn, if it still lives in that incarnation.
+    /// A member takes a turn, if that incarnation is still running.
     Turn(usize, u64),
     /// A message arrives.
     Deliver { sender: (usize, MemberId), to: usize, incarnation: u64, message: Message },
-    /// See there.
+    /// An event that the `world` module handles.
     Shared(Planned),
     /// A disk read is done.
     ReadDone(usize, u64, ReadId, DiskRead),
     /// A backup task is done.
     Backup(usize, u64, JobId, Box<Pending>),
-    /// A client goes on.
+    /// A client sends its next request.
     Client(usize),
-    /// A member is asked again to take a write.
+    /// A failed probe write is retried at this member.
     Probe(usize),
-    /// A member may still take itself for the leader: it is asked what others have changed since.
+    /// A member that may be a deposed leader is tested for stale reads, until the given time.
     Doubt(usize, u64),
     /// Connections come up and go down.
     Dial,

@@ -15,7 +15,7 @@ use crate::history::Outcome;
 use crate::world::World;
 
 impl CoreWorld {
-    /// In some worlds whose members all run this version: the leader, and a follower.
+    /// Like `cast`, but only with pre-vote, fast disks, and members that all support format level 4.
     fn cast_current(&mut self, scene: &'static str) -> Option<(usize, usize)> {
         let is_current = |it: &Replica| it.levels().supported() >= Level::Four;
         let are_current = self.members.iter().filter_map(|it| it.replica()).all(is_current);
@@ -25,7 +25,7 @@ impl CoreWorld {
             .then(|| self.cast_often(scene, 650))?
     }
 
-    /// The leader exits, is cut off or hands over while writes are on their way to it.
+    /// The leader exits, is partitioned or transfers leadership while writes are being forwarded to it.
     pub(super) fn fail_over(&mut self) -> Verdict {
         let Some((leader, follower)) = self.cast_current("writes outlive their leader") else {
             return Ok(());
@@ -55,7 +55,8 @@ impl CoreWorld {
                 Outcome::Refused(Timeout | TimeoutLeaderLost | TimeoutDisconnected)
             )
         };
-        // A snapshot hides whether a write was applied, and a cut that heals within the term proves nothing.
+        // A timeout is excused if a snapshot hides whether the write was applied, or if the term has not
+        // changed.
         let lacks_proof =
             self.shared.installations(follower) != installations || term(self) == term_before;
         Rule::Failover.require_unless(lacks_proof, !writes.iter().any(has_timed_out), || {
@@ -94,7 +95,8 @@ impl CoreWorld {
         self.come_to_rest("leases were transferred")
     }
 
-    /// The voters get priorities and distances, and perhaps one link is cut.
+    /// Gives the voters random priorities and latencies, may cut one link, and checks that leadership stops
+    /// moving.
     pub(super) fn place_leader(&mut self) -> Verdict {
         let Some((leader, follower)) = self.cast_current("the leader is badly placed") else {
             return Ok(());

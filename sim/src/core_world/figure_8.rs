@@ -1,15 +1,19 @@
-//! Figure 8 of the Raft paper, staged: chance alone meets it too seldom.
+//! Stages Figure 8 of the Raft paper, which random faults produce too rarely.
 //!
-//! ```text
-//! Stake       a leader is cut off with one member less than a majority; an entry stays with them
-//! Usurper     the others elect; whoever wins is cut off before its first word
-//! Restoration the usurper apart, one of the old group wins again and brings the entry to one more:
-//!             a majority holds it, but not yet one entry of the new term; it is silenced right there
-//! Fall        the old group apart, the usurper, whose entry is newer, may win and replace the stake
-//! ```
+//! `Stake`: the leader is partitioned into a group one member short of a quorum. It appends an entry, the
+//! "stake", that only this old group receives.
 //!
-//! Whoever counts the stake as committed, because a majority holds it, loses it in the end. Nothing
-//! here is forced: only links are cut. Where members do something else, the play ends early.
+//! `Usurper`: the other members elect a leader, the "usurper", which is isolated before its first append.
+//!
+//! `Restoration`: a member of the old group wins again, and sends the stake to one more member. A quorum then
+//! holds the stake, but no entry of the new term. This leader's further messages to the other group are
+//! dropped (`Silence`).
+//!
+//! `Fall`: the old group is partitioned again. The usurper's last entry has a higher term than the stake, so
+//! it may win and overwrite the stake.
+//!
+//! A leader that commits the stake because a quorum holds it thus loses a committed entry. The scene only
+//! cuts links. If the members behave differently, it ends early.
 
 use std::time::Duration;
 
@@ -20,22 +24,22 @@ use super::{CoreWorld, Waiting};
 use crate::chance::nanos;
 use crate::world::World;
 
-/// How long an answer to what was just sent takes at most, beside the slowest way.
+/// The time allowed for a response, in addition to the worst network and disk latencies.
 const ANSWER_TIME: Duration = Duration::from_millis(60);
-/// No act takes longer than so many election timeouts.
+/// The time limit of each act, in election timeouts.
 const PATIENCE: u32 = 10;
 
-/// A play that is on.
+/// The state of the scene while it runs.
 #[derive(Debug)]
 pub(super) struct Figure8 {
     act: Act,
     /// When the present act ends at the latest.
     until: u64,
-    /// The seats of the old leader and its companions: one less than a majority.
+    /// The seats of the old leader's group, leader first. The group is one member short of a quorum.
     old: Vec<usize>,
     /// The other seats.
     new: Vec<usize>,
-    /// The old leader's last entry before the play.
+    /// The old leader's last entry before the scene.
     before: Position,
 }
 
@@ -49,7 +53,8 @@ enum Act {
 }
 
 impl CoreWorld {
-    /// Begins the play, if an odd number of members is there to play it; whether it did.
+    /// Begins the scene if there is a leader and an odd number of voters, at least three, that all run.
+    /// Returns whether it began.
     pub(super) fn begin_figure_8(&mut self) -> bool {
         let Some(leader) = self.leader() else { return false };
         let Some(replica) = self.members[leader].replica() else { return false };
@@ -80,7 +85,7 @@ impl CoreWorld {
         self.now + nanos(self.swarm.knobs.election_timeout * PATIENCE)
     }
 
-    /// Looks after the play from time to time.
+    /// Advances the scene, or ends it if the current act has timed out. Called periodically.
     pub(super) fn advance_figure_8(&mut self) {
         let Some(play) = &self.figure_8 else { return };
         let (act, late) = (play.act, self.now >= play.until);
@@ -97,7 +102,7 @@ impl CoreWorld {
         self.network.heal();
     }
 
-    /// The stake is with the whole old group, and with nobody else.
+    /// Begins the next act once the whole old group has the stake, and no other voter has it.
     fn look_for_stake(&mut self) {
         let Some(play) = &self.figure_8 else { return };
         let last = |seat: &usize| self.members[*seat].replica().map(|r| r.raft().last());
@@ -116,7 +121,8 @@ impl CoreWorld {
         }
     }
 
-    /// Somebody is about to speak: links are cut before, or after its first word.
+    /// Inspects a message before it is sent. Isolates the usurper before its first append, and detects the
+    /// append that brings the stake to a quorum.
     pub(super) fn overhear(&mut self, from: usize, to: usize, message: &Message) -> Heard {
         let Some(play) = &self.figure_8 else { return Heard::Nothing };
         let Message::Raft(raft::Message::Append { entries, .. }) = message else {
@@ -140,7 +146,8 @@ impl CoreWorld {
         }
     }
 
-    /// The stake is on its way to a majority: whoever brought it says nothing more, but hears.
+    /// Drops further messages from the stake's sender to the other group. The sender still receives the
+    /// acknowledgement.
     pub(super) fn silence(&mut self, speaker: usize) {
         let Some(play) = &mut self.figure_8 else { return };
         let (_, slowest) = self.swarm.weather.delay;
@@ -160,11 +167,11 @@ impl CoreWorld {
     }
 }
 
-/// What was overheard.
+/// What `overhear` has found in a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Heard {
-    /// Nothing that matters, or something that nobody will hear any more.
+    /// The caller has nothing more to do.
     Nothing,
-    /// The word that brings the stake to a majority.
+    /// The message brings the stake to a quorum, so the caller must call `silence` after sending it.
     Stake,
 }

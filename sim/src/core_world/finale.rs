@@ -1,4 +1,5 @@
-//! The end of a run: healing, progress, the last power cut, and the judgement of the history.
+//! The end of a run: the faults end, the cluster must make progress and survive a power cut on all members,
+//! and the history is checked.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,17 +24,17 @@ use crate::history::{Operation, Outcome};
 use crate::workload::LARGE_BYTES;
 use crate::world::{Step, World, disks, idle, nemesis, processes, slow_disks};
 
-/// What clients may have to wait for what is still open, and the cluster for its last election.
+/// The base timeout for pending requests to complete and for the cluster to elect a leader.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Writes that make every log longer than it may stay.
+/// The number of writes with which `grow` pushes the log past the checkpoint threshold.
 const WRITES_TO_GROW: usize = 14;
 /// A leader that is cut off may have sent its removal only to a member that never wins an election.
 /// After so many attempts in a row, the next one is not disturbed.
 const LOST_REMOVALS_MAX: usize = 3;
 
 impl CoreWorld {
-    /// Heals, demands progress, and judges.
+    /// Ends the faults, requires progress, and runs the final checks.
     pub(super) fn finish(&mut self) -> Verdict {
         if self.swarm.is_calm() {
             self.consensus.was_quiet()?;
@@ -54,7 +55,7 @@ impl CoreWorld {
         }
         self.write_to_slow_disks()?;
         self.check_backups()?;
-        // Backups are not idle, and keep the WAL longer than the scenes allow.
+        // A cluster with backups is never idle, and keeps its WAL longer than the scenes allow.
         if self.backups.is_none() {
             self.stay_idle()?;
         }
@@ -148,7 +149,7 @@ impl CoreWorld {
         self.restart_after_replacement()
     }
 
-    /// The membership as the member knows it that is furthest ahead.
+    /// The membership according to the running member with the highest applied index.
     fn members_now(&self) -> BTreeSet<(MemberId, bool)> {
         let furthest = self.members.iter().filter_map(|member| member.replica());
         let furthest = furthest.max_by_key(|replica| replica.status().applied_index);
@@ -158,7 +159,7 @@ impl CoreWorld {
         })
     }
 
-    /// Half of the time, as many voters as may be missing stay away for now.
+    /// In half of the runs, stops as many voters as the cluster tolerates, and keeps them down.
     fn hold_minority_down(&mut self) {
         let mut voters: Vec<usize> = self
             .members_now()
@@ -166,12 +167,12 @@ impl CoreWorld {
             .filter(|(_, learner)| !learner)
             .filter_map(|(id, _)| self.seats.get(id).copied())
             .collect();
-        // Each change that is still under way may shrink the quorum's reserve by one.
+        // Each pending membership change may reduce the number of tolerated failures by one.
         let asked = self.waiting.values().filter(|(.., asked)| matches!(asked, Waiting::Nemesis));
         let moves = usize::from(self.swarm.faults.contains_key(&Fault::Membership)) + asked.count();
         let may_miss = (voters.len().saturating_sub(1) / 2).saturating_sub(moves);
         voters.retain(|seat| self.members[*seat].standing == Standing::Member);
-        // Who has just joined, and does not know it yet, helps nobody to a majority.
+        // A new member that has not applied its own addition yet cannot be counted on for a quorum.
         let joins = |m: &Member| {
             m.replica().is_some_and(|it| !it.membership().members.contains_key(&m.identity.id))
         };
@@ -187,7 +188,8 @@ impl CoreWorld {
         }
     }
 
-    /// Everyone who may runs, agrees on a leader, has what was committed, and takes a write.
+    /// Starts all members that may run. Requires that they agree on a leader and catch up, and that each
+    /// voter serves a write.
     fn settle(&mut self, phase: &'static str) -> Verdict {
         self.trace.record(self.now, &Step::Phase(phase));
         let patience = PATIENCE * 2 + self.swarm.knobs.election_timeout * 40;
@@ -212,13 +214,14 @@ impl CoreWorld {
         require(self.is_settled(), || format!("{phase}, and later: {}", self.unsettled()))
     }
 
-    /// The log gets longer than it may stay, where checkpoints come early.
+    /// Grows the log past the checkpoint threshold, if that is small enough. A follower may be down for a
+    /// part of the writes.
     fn grow(&mut self) -> Verdict {
         let Some(leader) = self.leader() else { return Ok(()) };
         let Some(replica) = self.members[leader].replica() else { return Ok(()) };
         let due = self.swarm.knobs.checkpoint_log_bytes.max(replica.status().state_bytes);
         let bytes = usize::try_from(2 * due).unwrap_or(usize::MAX) / WRITES_TO_GROW;
-        // Snapshots must still arrive in time, part by part.
+        // The state must stay small enough for a chunked snapshot transfer to finish in time.
         if bytes > LARGE_BYTES.min(10 * self.swarm.knobs.snapshot_part_bytes) {
             return Ok(());
         }
@@ -228,7 +231,8 @@ impl CoreWorld {
         self.members[absent].held_down = true;
         self.write_often(bytes)?;
         self.members[absent].held_down = false;
-        // What it has missed may come from two leaders: half a snapshot, and then entries.
+        // Kill the leader during the snapshot transfer, so that the follower may get a partial snapshot from
+        // one leader and entries from the next.
         self.jinx = true;
         self.start(absent)?;
         self.come_to_rest("a member has caught up")?;
@@ -236,7 +240,8 @@ impl CoreWorld {
         self.write_often(bytes)
     }
 
-    /// Somebody whom the others can do without, where all is well; half of the time.
+    /// Half of the time, picks a follower that the cluster can lose. `None` unless there are at least three
+    /// voters, all running, and no disk is damaged or lost.
     pub(super) fn follower_to_spare(&mut self, leader: usize) -> Option<usize> {
         let mut voters = self.settled_seats();
         let is_whole =
@@ -265,8 +270,8 @@ impl CoreWorld {
         require(self.is_settled(), || format!("{phase}, and still: {}", self.unsettled()))
     }
 
-    /// Operators remove one leader after another until a single member is left. Each of them hears
-    /// that its removal counts, and cannot tell anybody.
+    /// Removes one leader after another until a single voter is left. Each leader learns that its removal is
+    /// committed, but its outgoing links are cut before it can tell the others.
     fn shrink(&mut self) -> Verdict {
         let Some(leader) = self.leader() else { return Ok(()) };
         if self.follower_to_spare(leader).is_none() {
@@ -281,7 +286,7 @@ impl CoreWorld {
             self.ask(leader, by_operator(removal), Waiting::Nemesis);
             self.run_until(|world| !world.jinx || world.now >= deadline)?;
             require(!self.jinx, || format!("m{leader} does not pass its removal on"))?;
-            // Nobody but itself will ever hold this.
+            // While the leader's outgoing links are cut, this write can reach only its own log.
             let write = self.workload.probe();
             self.operate(leader, write, |operation| Waiting::Witness { operation });
             self.come_to_rest("a leader was removed")?;
@@ -294,7 +299,7 @@ impl CoreWorld {
         if self.chance.per_mille(500) { self.regrow() } else { Ok(()) }
     }
 
-    /// New members join the last one, on the machines of those that were removed, until three vote.
+    /// Adds new members on the machines of removed ones, until there are three voters.
     fn regrow(&mut self) -> Verdict {
         self.trace.record(self.now, &Step::Phase("new members join"));
         for _ in 0..2 {
@@ -315,14 +320,14 @@ impl CoreWorld {
         Ok(())
     }
 
-    /// Asks a member to take a write.
+    /// Sends a member a write that is retried until it succeeds.
     pub(super) fn probe(&mut self, seat: usize) {
         let request = self.workload.probe();
         self.operate(seat, request, |operation| Waiting::Probe { operation });
     }
 
-    /// Whether each of these members has answered an operation since then, or learned that it was
-    /// removed.
+    /// Whether each of these members has answered an operation numbered `before` or later, or has learned
+    /// that it was removed.
     fn have_written(&self, seats: &[usize], before: usize) -> bool {
         let operations = &self.history.operations()[before..];
         let is_answered = |o: &&Operation| matches!(o.outcome, Outcome::Answered(..));
@@ -402,9 +407,11 @@ impl CoreWorld {
         if overdue.is_empty() { self.untidy(replica) } else { overdue }
     }
 
-    /// Who holds another state than this leader, or more than he needs. It is costly, and asked last.
+    /// Describes a member whose state differs from the leader's, or that retains too much memory or disk
+    /// space. Empty if there is none. This is expensive, so it is checked last.
     fn untidy(&self, leader: &Replica) -> String {
-        // Where too few can be compared, nobody can say which state is right.
+        // With too few voters running, the members cannot determine which state is correct, and so cannot
+        // repair it.
         let voters = leader.membership().configuration().voters.len();
         let can_tell = voters > 2 && !self.members.iter().any(|member| member.held_down);
         let state_hash = leader.state_hash();

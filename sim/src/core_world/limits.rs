@@ -44,7 +44,8 @@ impl CoreWorld {
         Some((leader, step))
     }
 
-    /// Takes the next step. While faults strike, the operator is slow, so that stores stay full.
+    /// Sends the operator's next request to free space. While faults are injected, the operator is slow, so
+    /// that stores stay full for a while.
     pub(super) fn free_space(&mut self) {
         let is_open = |at: usize| matches!(self.history.operations()[at].outcome, Outcome::Open);
         let Some((leader, step)) = self.next_remedy() else { return };

@@ -18,7 +18,7 @@ use crate::disk::Disk;
 pub(crate) use crate::member::{Standing, bootstrap, options, recover};
 use crate::world::Handicap;
 
-/// What waits for a member's next turn, by the order in which a driver takes it.
+/// The inputs for a member's next turn, in the order in which a driver processes them.
 #[derive(Debug, Default)]
 pub(crate) struct Inbox {
     pub(crate) peers: Vec<Input>,
@@ -37,9 +37,9 @@ pub(crate) struct Process {
     pub(crate) is_short: bool,
     /// How long a turn takes while a write blocks apply, in nanoseconds.
     pub(crate) busy_turn: u64,
-    /// Its present turn changed term and vote, and no entry.
+    /// Whether the current turn has changed the term or the vote, but not the log.
     pub(crate) votes: bool,
-    /// Another member told it the cluster's time in an earlier turn.
+    /// Whether a peer has reported the cluster time to this process in an earlier turn.
     pub(crate) knows_time: bool,
     pub(crate) leases: InheritedLeases,
     pub(crate) steps: Steps,
@@ -47,7 +47,7 @@ pub(crate) struct Process {
     pub(crate) reads: BTreeSet<u64>,
 }
 
-/// A seat of the world.
+/// A simulated machine (a "seat") and the member on it.
 pub(crate) struct Member {
     pub(crate) identity: Identity,
     pub(crate) standing: Standing,
@@ -58,9 +58,9 @@ pub(crate) struct Member {
     pub(crate) process: Option<Process>,
     /// The newest log write, if it holds nothing but a vote.
     pub(crate) newest_vote: Option<DiskRead>,
-    /// It is not to be started for now.
+    /// Whether the member must stay stopped for now.
     pub(crate) held_down: bool,
-    /// It belongs to the first configuration.
+    /// Whether it is an initial member.
     pub(crate) founder: bool,
 }
 
@@ -69,7 +69,7 @@ impl Member {
         self.identity.id
     }
 
-    /// A log batch was submitted; `votes` if the turn changed term and vote, and no entry.
+    /// Updates `newest_vote` for a submitted WAL batch. `votes` is `Process::votes`.
     pub(crate) fn note_vote(&mut self, ops: &[DiskOp], votes: bool) {
         self.newest_vote = match ops {
             [DiskOp::Write { file, offset, bytes }] if votes => {
@@ -80,7 +80,7 @@ impl Member {
         };
     }
 
-    /// Whether it takes itself for the leader.
+    /// Whether the member considers itself the leader.
     pub(crate) fn leads(&self) -> bool {
         self.replica().is_some_and(|replica| replica.raft().role() == raft::RoleName::Leader)
     }
@@ -91,7 +91,7 @@ impl Member {
     }
 }
 
-/// What a host asks of a leader that [lacks a cluster key](Replica::lacks_key).
+/// The request that a host submits to a leader that [lacks a cluster key](Replica::lacks_key).
 pub(crate) fn propose_key(replica: &Replica, chance: &mut Chance) -> Request {
     let random = PeerKey::of_text(&chance.bits().to_le_bytes());
     Request::Write(Body::ClusterKey(replica.first_key(random)))

@@ -1,8 +1,8 @@
-//! Operators: they change the members of the cluster, start those that were added, and replace
-//! those that lost their disk.
+//! The simulated operator changes the membership, starts added members, and replaces members that have lost
+//! their disk.
 //!
-//! A seat is a machine; its member may change. Whoever was removed, or lost its disk, never comes
-//! back: the machine is given a new member, with a new id and an empty disk, which joins.
+//! A seat is a machine, and its member may change. A member that was removed or lost its disk never returns.
+//! Instead, a new member with a new ID and an empty disk joins on that machine.
 
 use quorra_core::identity::MemberId;
 use quorra_core::replica::{Credential, Request};
@@ -15,15 +15,15 @@ use super::{CoreWorld, Waiting};
 use crate::describe::Describe;
 use crate::world::{Planned, Step, World, disks};
 
-/// A disk may be lost while this many vote, whatever is under way: one that was lost, and one more
-/// that a change may take, leave a majority of those that remain.
+/// With this many voters, a disk may be lost even during a membership change: after that loss and one
+/// removal, the remaining voters still have a quorum.
 const VOTERS_SPARE: usize = 4;
-/// And while this many vote, if no change is under way.
+/// With this many voters, a disk may be lost only if no membership change is pending.
 const VOTERS_MIN: usize = 3;
 
 impl CoreWorld {
-    /// Asks some member for one change (add a spare, promote, or remove), or loses a disk; whether
-    /// there was anything to do.
+    /// Requests a random membership change (add, promote or remove), destroys a disk, or reuses a removed
+    /// member's machine. Returns whether it did anything.
     pub(super) fn change_membership(&mut self, victim: usize) -> bool {
         let Some(replica) = self.members[victim].replica() else { return false };
         let membership = replica.membership();
@@ -60,14 +60,14 @@ impl CoreWorld {
         spares.map(|member| member.identity.clone()).collect()
     }
 
-    /// The membership of any running member that satisfies this.
+    /// Whether the member list of any running member satisfies the predicate.
     fn any_shows(&self, shows: impl Fn(&Membership) -> bool) -> bool {
         self.running().iter().any(|seat| {
             self.members[*seat].replica().is_some_and(|replica| shows(replica.membership()))
         })
     }
 
-    /// Operators start members once some member shows that they were added.
+    /// Starts each added member as soon as any running member lists it.
     pub(super) fn start_added(&mut self) {
         for seat in 0..self.members.len() {
             let id = self.members[seat].id();
@@ -80,9 +80,9 @@ impl CoreWorld {
         }
     }
 
-    // --- Disks that are lost.
+    // --- Lost disks.
 
-    /// Whether the cluster can spare nobody for now: somebody's disk is lost, damaged or rolled back.
+    /// Whether the cluster must not lose another member, because a disk is lost, damaged or rolled back.
     pub(super) fn is_impaired(&self) -> bool {
         self.is_replacing()
             || self.is_overwhelmed
@@ -95,8 +95,8 @@ impl CoreWorld {
         self.members.iter().any(|member| member.standing.leaves_a_gap())
     }
 
-    /// Whether the cluster can do without this member's disk, whatever is under way. No more than
-    /// one is lost or damaged at a time.
+    /// Whether the cluster tolerates the loss of this member's disk, even if pending changes commit. At most
+    /// one disk is lost or damaged at a time.
     pub(super) fn is_dispensable(&self, seat: usize) -> bool {
         let Some(replica) = self.members[seat].replica() else { return false };
         let members = &replica.membership().members;
@@ -109,7 +109,7 @@ impl CoreWorld {
         enough && is_member && !changes && !self.is_impaired()
     }
 
-    /// Whether every member runs, and no log holds a change that may still come.
+    /// Whether every member runs and has applied its whole log, so that no log holds a pending change.
     fn is_quiet(&self) -> bool {
         self.members.iter().filter(|member| member.standing == Standing::Member).all(|member| {
             member.replica().is_some_and(|replica| {
@@ -118,7 +118,7 @@ impl CoreWorld {
         })
     }
 
-    /// Operators remove who lost its disk, and put a new member in its place.
+    /// Takes the next step in replacing a member that lost its disk: removes it, then adds a new member.
     pub(super) fn replace_wiped(&mut self) {
         let open = self.waiting.values().any(|(.., asked)| matches!(asked, Waiting::Nemesis));
         for seat in 0..self.members.len() {
@@ -139,7 +139,7 @@ impl CoreWorld {
         }
     }
 
-    /// The machine of somebody who was removed is used again: which.
+    /// Prepares the machine of a removed member for a new member, and returns its seat.
     pub(super) fn renew_removed(&mut self) -> Option<usize> {
         let seat = self.members.iter().position(|m| m.standing == Standing::Removed)?;
         disks::empty(self, seat);
@@ -160,8 +160,8 @@ impl CoreWorld {
     }
 }
 
-/// An operator may change members whoever else may not: v2's users come and go in this world, its `root`
-/// among them.
+/// A membership request that bypasses authorization. The operator cannot log in as a v2 user, because the
+/// workload creates and deletes those, including `root`.
 pub(super) fn by_operator(change: Change) -> Request {
     let request = Box::new(Request::Write(Body::Membership(change)));
     Request::ByClient { credential: Credential::Known(Caller::Member), request }

@@ -1,17 +1,15 @@
 //! The core world: replicas, driven by messages and simulated disks.
 //!
-//! A plain agenda of events in virtual time, one at a time, in one thread: no runtime stands
-//! between two steps, which makes thousands of seeds a minute possible and a crash between any two
-//! effects a matter of counting.
+//! One thread processes a queue of events in virtual time, without an async runtime. This allows thousands of
+//! seeds a minute, and a crash between any two effects.
 //!
-//! Members live in *seats*. A seat has a disk, a clock and, while it runs, a process; a process
-//! takes turns as the production driver does: peers' messages and disk answers first, the tick,
-//! then clients, then the flush; then the effects are carried out one by one.
+//! Each member runs on a *seat*, a simulated machine with a disk, a clock and at most one process. A process
+//! takes turns as the production driver does: peer messages and disk completions first, then the tick, client
+//! requests and the flush. Its effects are then performed one by one.
 //!
-//! A run has three parts. First *trouble*: faults strike, clients work, every step is checked.
-//! Then *calm*: faults end, a majority is healed, and it must make progress within a bound; later
-//! the rest joins it. At last every machine loses power at once, and everything that was ever
-//! acknowledged must still be there.
+//! A run has three phases. In the first (*trouble*), faults are injected while clients send requests, and
+//! every step is checked. Then the faults end, and a quorum must make progress within a time limit before the
+//! other members rejoin. Finally, all machines lose power at once, and every acknowledged write must survive.
 
 mod backups;
 mod claims;
@@ -72,7 +70,8 @@ use figure_8::Figure8;
 use member::{Member, Standing};
 use step::Traffic;
 
-/// Who waits for a reply.
+/// The sender of a pending request. A `Probe` is retried if it fails, a `Witness` is sent once, and a
+/// `Nemesis` request is not recorded in the history.
 #[derive(Clone, Copy, Debug)]
 enum Waiting {
     Client { client: usize, operation: usize },
@@ -91,7 +90,7 @@ pub struct CoreWorld {
     seats: BTreeMap<MemberId, usize>,
     cluster: ClusterId,
     founders: Vec<Identity>,
-    /// How many members got a used machine.
+    /// How often a machine was reused for a new member. Makes the new member IDs unique.
     renewals: i64,
     network: Network,
     clients: Vec<Client>,
@@ -105,13 +104,13 @@ pub struct CoreWorld {
     skew: Skew,
     versions: Versions,
     chance: Chance,
-    /// Faults strike and clients ask.
+    /// Whether the run is in its first phase, in which faults are injected and clients send requests.
     troubled: bool,
-    /// See `disaster`.
+    /// Whether more disks have failed than the cluster tolerates. See `disaster`.
     is_overwhelmed: bool,
-    /// The next bad moment comes for sure, also when the trouble is over.
+    /// Forces a fault at the next critical moment (see `moments`), even after the fault phase.
     jinx: bool,
-    /// Other faults wait while it is on.
+    /// The Figure 8 scene. Other faults are suspended while it runs.
     figure_8: Option<Figure8>,
     divergence: Option<Divergence>,
     /// The operator's last call to free space.
@@ -120,7 +119,7 @@ pub struct CoreWorld {
     doomed: BTreeSet<RequestId>,
     shared: Shared,
     disturbances: Disturbances,
-    /// The processes of the healed cluster, to be weighed once nothing else shares their memory.
+    /// The processes of the recovered cluster. Their memory is measured once nothing else shares it.
     pub healed: Vec<Healed>,
     /// The record of the run.
     pub trace: Trace,
@@ -186,13 +185,13 @@ impl CoreWorld {
         }
     }
 
-    /// What the seed drew, for the reader of a trace.
+    /// The configuration that was drawn from the seed.
     #[must_use]
     pub fn swarm(&self) -> &Swarm {
         &self.swarm
     }
 
-    /// Lives through the whole run.
+    /// Runs the simulation to its end.
     ///
     /// # Errors
     /// At the first rule that breaks.

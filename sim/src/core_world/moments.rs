@@ -1,8 +1,8 @@
-//! The worst moments: what strikes around a word that matters.
+//! Faults aimed at critical moments of the protocol.
 //!
-//! Chance alone seldom meets the few messages after which a cluster hangs by a thread: the first
-//! words of a new leader, the last ones of an old one, a change of the members that nobody knows to
-//! count yet, half a snapshot. Nothing is forced here either: links are cut or slow, members die.
+//! Random faults rarely hit the short windows in which a cluster is most vulnerable: a new leader's first
+//! messages, an old leader's last ones, a membership change that is not yet known to be committed, or a
+//! partial snapshot transfer. Only ordinary faults are used: links are cut, and processes crash.
 
 use std::mem;
 
@@ -17,14 +17,14 @@ use crate::chance::nanos;
 use crate::faults::Fault;
 use crate::world::{Planned, World, nemesis};
 
-/// How often a leader is doubted.
+/// How often a deposed leader is tested for stale reads, in nanoseconds.
 const DOUBT_INTERVAL: u64 = 20_000_000;
-/// What a member has told of a change is on its disk by then.
+/// The time within which a member is expected to sync a change, in nanoseconds.
 const CHANGE_SETTLES: u64 = 100_000_000;
 
 impl CoreWorld {
-    /// A member has won an election: what it began may end with it, or stay with it and a
-    /// companion while the others go on.
+    /// Runs when a member wins an election. Tests older leaders for stale reads, and may make the winner
+    /// transfer leadership, kill it, or cut its links to all peers or to all but one.
     pub(super) fn on_coronation(&mut self, seat: usize) {
         let until = self.now + nanos(self.swarm.knobs.election_timeout) * 2;
         for other in self.running().into_iter().filter(|other| *other != seat) {
@@ -49,8 +49,8 @@ impl CoreWorld {
         }
     }
 
-    /// While two members take themselves for the leader, the newer one is asked for changes, and the
-    /// older one for what there is: whatever it answered without asking others would be out of date.
+    /// While two members consider themselves leader, writes to the newer one and reads from the older one. If
+    /// the older one responded without confirming its leadership, the read would be stale.
     pub(super) fn on_doubt(&mut self, old: usize, until: u64) {
         let new = self.leader().filter(|new| *new != old && self.members[old].leads());
         let Some(new) = new.filter(|_| self.now < until) else { return };
@@ -60,13 +60,14 @@ impl CoreWorld {
         self.queue.push(self.now + DOUBT_INTERVAL, Event::Doubt(old, until));
     }
 
-    /// Links are whole again after so many election timeouts.
+    /// Schedules the network to heal after this many election timeouts.
     fn heal_after(&mut self, timeouts: u32) {
         let end = self.now + nanos(self.swarm.knobs.election_timeout * timeouts);
         self.schedule(end, Planned::Heal);
     }
 
-    /// Whether a moment is to be a bad one: so many of 1,000 are, where there is this fault.
+    /// Decides whether to inject a fault now, with probability `per_mille` if the run has drawn `fault` (any
+    /// fault for `None`). Always true once after `jinx` was set.
     fn is_bad_moment(&mut self, fault: Option<Fault>, per_mille: u64) -> bool {
         let faults = &self.swarm.faults;
         let is_possible = fault.map_or(!faults.is_empty(), |fault| faults.contains_key(&fault));
@@ -74,8 +75,8 @@ impl CoreWorld {
         mem::take(&mut self.jinx) || strikes && self.chance.per_mille(per_mille)
     }
 
-    /// A leader has told its successor to campaign. It may be the last that it says and hears for a
-    /// while: then it does not know that the next one already serves.
+    /// May isolate a leader that has just sent `TimeoutNow`, so that it does not learn that its successor is
+    /// already serving.
     pub(super) fn on_abdication(&mut self, seat: usize) {
         if self.is_bad_moment(None, 800) {
             self.network.isolate(seat, None, self.members.len());
@@ -83,7 +84,7 @@ impl CoreWorld {
         }
     }
 
-    /// A leader has sent a part of a snapshot: the rest may have to come from another, or never.
+    /// May kill a leader that has just sent a snapshot chunk, which interrupts the transfer.
     pub(super) fn on_chunk_sent(&mut self, seat: usize) {
         if self.is_bad_moment(None, 150) {
             nemesis::kill_within(self, seat, 12);
@@ -91,8 +92,8 @@ impl CoreWorld {
         }
     }
 
-    /// A leader has sent a change of the members. It may be its last word for a while: the others
-    /// hold the change, and only the leader hears that it counts.
+    /// May cut the outgoing links of a leader that has just sent a membership change. The followers then hold
+    /// the change, but only the leader learns that it is committed.
     pub(super) fn on_change_sent(&mut self, seat: usize) {
         if self.is_bad_moment(Some(Fault::Membership), 500) {
             let others: Vec<usize> = (0..self.members.len()).filter(|o| *o != seat).collect();
@@ -101,8 +102,8 @@ impl CoreWorld {
         }
     }
 
-    /// Older entries have taken the place of newer ones in a member's log, which is how logs become
-    /// equal. It may be left half way, and die: others remember more of it than it holds then.
+    /// May isolate and crash a member whose conflicting entries were just replaced with older ones. Its peers
+    /// then remember a later log position for it than it has.
     pub(super) fn on_replacement(&mut self, seat: usize) {
         let strikes = self.troubled && self.figure_8.is_none() && !self.swarm.faults.is_empty();
         if strikes && self.chance.per_mille(700) {
@@ -136,8 +137,8 @@ impl CoreWorld {
         }
     }
 
-    /// A member has applied a change of the members, and tells others of it. It may die before its
-    /// disk knows.
+    /// May crash a member that has just applied a membership change, possibly before its disk records that
+    /// the change is committed.
     pub(super) fn on_change_applied(&mut self, seat: usize) {
         if self.is_bad_moment(Some(Fault::Kill), 300) {
             let end = self.now + self.chance.between(0, CHANGE_SETTLES);

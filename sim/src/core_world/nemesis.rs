@@ -1,4 +1,4 @@
-//! The core world as the shared faults see it, and the faults that only it has.
+//! The core world's implementation of `World`, and the faults that are specific to it.
 
 use quorra_core::replica::{Input, Replica, Request};
 
@@ -73,7 +73,7 @@ impl World for CoreWorld {
             Fault::Figure8 => self.begin_figure_8(),
             Fault::Membership => self.change_membership(victim),
             Fault::Transfer => self.hand_over(self.leader().unwrap_or(victim)),
-            // Members of this world are connected whatever they know of each other.
+            // This fault does not apply: the core world connects members regardless of their member lists.
             Fault::Succession => false,
             _ => unreachable!("{fault:?} is shared, or not drawn"),
         }
@@ -91,7 +91,8 @@ impl World for CoreWorld {
 
     fn forget(&mut self, seat: usize) {
         self.members[seat].newest_vote = None;
-        // Peers close the connections of a start once they are greeted by a later one.
+        // Drop the member's messages in flight: peers close an incarnation's connections after a handshake
+        // with a later one.
         self.queue.cancel(|it| matches!(it, Event::Deliver { sender, .. } if sender.0 == seat));
     }
 
@@ -107,7 +108,7 @@ impl World for CoreWorld {
 }
 
 impl CoreWorld {
-    /// A leader is asked to hand over; whether there is somebody to take it.
+    /// Asks a leader to transfer leadership to a random running member. Returns false if there is none.
     pub(super) fn hand_over(&mut self, leader: usize) -> bool {
         let others: Vec<usize> = self.running().into_iter().filter(|o| *o != leader).collect();
         if others.is_empty() {

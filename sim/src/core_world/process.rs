@@ -1,4 +1,4 @@
-//! Processes: started from what a disk holds, taking turns as the production driver does, and ended
+//! Simulated processes. They recover from a disk, take turns as the production driver does, and can crash
 //! between any two effects.
 
 use quorra_core::identity::MemberId;
@@ -14,7 +14,7 @@ use crate::faults::Fault;
 use crate::options::Plant;
 use crate::world::{Handicap, nemesis, processes};
 
-/// Who tells the cluster's time, if this does.
+/// The sender, if the input is a peer's report that carries the cluster time.
 fn tells_time(input: &Input) -> Option<MemberId> {
     match input {
         Input::Peer(from, Message::Report(report)) => report.time.map(|_| *from),
@@ -22,7 +22,7 @@ fn tells_time(input: &Input) -> Option<MemberId> {
     }
 }
 
-/// What a driver's turn takes.
+/// The simulated duration of a turn, in nanoseconds.
 pub(super) const TURN: u64 = 50_000;
 
 impl CoreWorld {
@@ -51,7 +51,7 @@ impl CoreWorld {
             reads: Default::default(),
         });
         if self.troubled && self.swarm.draws(Fault::Kill) && self.chance.per_mille(100) {
-            // In the middle of what a start writes.
+            // Crash in the middle of the startup writes.
             nemesis::kill_within(self, seat, 4);
         }
         processes::observe(self, seat)?;
@@ -78,7 +78,7 @@ impl CoreWorld {
                 let gone = Input::Disconnected(id);
                 let incarnation = self.members[other].incarnation;
                 self.tell(other, incarnation, |inbox| &mut inbox.peers, gone);
-                // A host that still runs refuses new connections.
+                // After a process crash, the machine refuses new connections, so peers detect the exit.
                 let peer = &mut self.members[other];
                 if let Some(process) = peer.process.as_mut().filter(|_| how == Crash::Process) {
                     process.replica.note_peer_exit(peer.clock.read(self.now).monotonic, id);
@@ -89,7 +89,7 @@ impl CoreWorld {
         self.lose_requests(seat);
     }
 
-    /// Puts an input into a member's inbox, if it still lives in that incarnation.
+    /// Puts an input into a member's inbox, if that incarnation is still running.
     pub(super) fn tell(
         &mut self,
         seat: usize,
@@ -108,7 +108,7 @@ impl CoreWorld {
         }
     }
 
-    /// Sees to it that a member takes a turn at that time or earlier.
+    /// Ensures that a member takes a turn by `time`, or at the end of its pause if that is later.
     pub(super) fn wake(&mut self, seat: usize, time: u64) {
         let member = &mut self.members[seat];
         let Some(process) = &mut member.process else { return };
@@ -172,7 +172,8 @@ impl CoreWorld {
         }
         let dies_after = process.handicap.dies_after.take();
         if dies_after.is_some() {
-            // No other member may ever apply what this one is about to acknowledge.
+            // Record the applied entries before the crash: this member may acknowledge one that no other
+            // member is ever seen to apply.
             processes::observe(self, seat)?;
         }
         self.perform(seat, effects, dies_after)?;

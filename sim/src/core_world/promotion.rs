@@ -28,7 +28,7 @@ impl CoreWorld {
         for is_last in [false, true].into_iter().skip(self.chance.index(2)) {
             self.members[seat].held_down = false;
             self.start(seat)?;
-            // A leader's clock may run a quarter too fast.
+            // Wait well under ten timeouts, because the leader's clock may run 25% fast.
             self.stay_learner(seat, if is_last { 7 } else { 5 })?;
             if !is_last {
                 self.crash(seat, Crash::Process);

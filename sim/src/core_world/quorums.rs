@@ -12,7 +12,8 @@ use crate::disk::Crash;
 use crate::history::Outcome;
 use crate::world::{Step, World};
 
-/// The strict check counts a peer after 5 s, by a clock that may be slow. In nanoseconds.
+/// How long to wait until the strict check counts a peer as connected, in nanoseconds. It requires 5 s, on a
+/// clock that may be slow.
 const CONNECTED: u64 = 6_500_000_000;
 
 impl CoreWorld {
@@ -66,7 +67,7 @@ impl CoreWorld {
         let (size, outcome) = (voters.len() - 1, self.outcome(removal));
         let is_expected = match outcome {
             Outcome::Refused(Failure::Membership(MembershipError::Unhealthy)) => left <= size / 2,
-            // Such as a publication that was lost.
+            // Other errors are allowed, for example because the publication of a member's name was lost.
             Outcome::Refused(_) => true,
             _ => left > size / 2,
         };

@@ -50,7 +50,8 @@ impl CoreWorld {
             return Ok(());
         }
 
-        // The old leader wins again. The voter then learns what the usurper holds.
+        // The old leader wins again. The voter then learns the last log position of `usurper`, the interim
+        // leader.
         self.network.isolate(usurper, None, seats);
         let (id, replaced) = (self.members[usurper].id(), self.last_of(usurper));
         if !self.reaches(|world| world.last_of(voter) > replaced)? {
@@ -74,7 +75,7 @@ impl CoreWorld {
         self.pass_timeouts(2)
     }
 
-    /// Runs until the condition holds or the patience ends, and returns whether it holds.
+    /// Runs until the condition holds or `PATIENCE` runs out, and returns whether it holds.
     fn reaches(&mut self, condition: impl Fn(&Self) -> bool) -> Result<bool, Violation> {
         let deadline = self.now + nanos(self.swarm.knobs.election_timeout * PATIENCE);
         self.run_until(|world| condition(world) || world.now >= deadline)?;

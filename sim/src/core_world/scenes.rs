@@ -1,8 +1,7 @@
-//! Scenes for a healed cluster: what takes so many steps in the right order that chance seldom
-//! plays it.
+//! Scenes: scripted fault sequences that random faults rarely produce. They run after the fault phase.
 //!
-//! Each begins and ends with a cluster at rest. Nothing is forced on a member: links are cut,
-//! processes end, clients ask, and the checkers judge as ever.
+//! Each scene begins and ends with a settled cluster. It uses ordinary faults and client requests, and the
+//! usual checkers apply.
 
 use quorra_core::format::Level;
 use quorra_core::replica::{Effect, Effects, Input, PlacementPolicy, Read, Replica, Request};
@@ -20,7 +19,7 @@ use crate::history::Outcome;
 use crate::workload::Workload;
 use crate::world::{Step, World, disks, nemesis};
 
-/// Every member has reported to every other within this, in nanoseconds.
+/// The time within which every member sends a report to every peer, in nanoseconds.
 const REPORTED: u64 = 2_000_000_000;
 /// Four messages of 5 ms, a few syncs of 2 ms and some turns, in nanoseconds.
 const PROMPT: u64 = 35_000_000;
@@ -28,12 +27,13 @@ const PROMPT: u64 = 35_000_000;
 pub(super) const MARKED: u64 = 1_400_000_000;
 
 impl CoreWorld {
-    /// In some worlds that can do without a member: the leader, and a follower.
+    /// Decides at random whether to run a scene, if the cluster can lose a member. Returns the seats of the
+    /// leader and of a follower.
     pub(super) fn cast(&mut self, scene: &'static str) -> Option<(usize, usize)> {
         self.cast_often(scene, 300)
     }
 
-    /// The same, in half of this share of those worlds.
+    /// Like `cast`. The scene runs with a probability of half of `per_mille`.
     pub(super) fn cast_often(
         &mut self,
         scene: &'static str,
@@ -114,7 +114,7 @@ impl CoreWorld {
         let Some((leader, follower)) = self.cast("one follower does not hear the leader") else {
             return Ok(());
         };
-        // With automatic placement, the leader itself would hand over.
+        // With automatic placement, the leader itself would transfer leadership.
         let fixed = PlacementPolicy::new(false, 0);
         self.members[leader].process.iter_mut().for_each(|it| it.replica.set_placement(fixed));
         self.pass_timeouts(1)?;
@@ -129,7 +129,7 @@ impl CoreWorld {
         })
     }
 
-    /// A leader hands over, and does not hear that its successor serves.
+    /// A leader transfers leadership, and is isolated before it learns that its successor is serving.
     pub(super) fn depose(&mut self) -> Verdict {
         let Some((leader, _)) = self.cast("a leader is deposed") else { return Ok(()) };
         self.jinx = true;
@@ -139,9 +139,12 @@ impl CoreWorld {
         self.come_to_rest("a leader was deposed")
     }
 
-    /// A bare majority takes a write. One of them is put back to before it, and left with those who
-    /// lack it too, but remember what it had: between them they must elect nobody. Or it begins a
-    /// self-repair, and then they must elect nobody even if they restart and forget.
+    /// A minimal quorum commits a write, and then one of its followers loses it.
+    ///
+    /// That follower is partitioned with the voters that never received the write, and this group must not
+    /// elect a leader. Either the follower's directory is rolled back, and its peers remember what it had
+    /// acknowledged. Or it begins a self-repair, which must prevent an election even if those peers restart
+    /// and forget.
     pub(super) fn outvote(&mut self) -> Verdict {
         let Some((leader, loser)) = self.cast("a member of a bare quorum loses a write") else {
             return Ok(());
@@ -191,7 +194,7 @@ impl CoreWorld {
     /// A bit flips in an older file of a stopped follower. It must start, and repair itself.
     pub(super) fn repair(&mut self) -> Verdict {
         let Some((_, seat)) = self.cast("a bit flips on a follower's disk") else { return Ok(()) };
-        // The mark then vouches for the newest record, so the vote is not in doubt.
+        // Wait until the high-water mark covers the newest WAL record, so that recovery can trust the vote.
         let marked = self.now + MARKED;
         self.run_until(|world| world.now >= marked)?;
         self.operate(seat, Workload::read_all(true), |operation| Waiting::Witness { operation });
@@ -230,7 +233,7 @@ impl CoreWorld {
         }
         let revision = self.members[leader].replica().map_or(1, |it| it.state().revision());
         let compaction = Request::Write(Body::V3(Write::Compact { revision, physical: true }));
-        // With the next entry the log notes that the compaction is committed.
+        // The write after the compaction makes the WAL record that the compaction is committed.
         for request in [compaction, self.workload.v2_probe()] {
             self.operate(leader, request, |operation| Waiting::Witness { operation });
             self.come_to_rest("all was compacted")?;
@@ -238,9 +241,10 @@ impl CoreWorld {
         Ok(())
     }
 
-    /// A copy of some member's directory is started with `--force-new-cluster`, and loses its power
-    /// at any point. Started again without the flag it is alone, unless it never came to lead, and
-    /// has no less than before.
+    /// Starts a copy of a voter's directory with `--force-new-cluster`, and cuts the power at a random point.
+    ///
+    /// After a restart without the flag, the copy must not have lost revisions. If it had become leader, it
+    /// must be the only member.
     pub(super) fn force_copy(&mut self) -> Verdict {
         let seat = self.chance.pick(&self.settled_seats());
         if self.members[seat].disk.is_damaged() || !self.chance.per_mille(200) {

@@ -71,7 +71,8 @@ impl CoreWorld {
         Rule::LeaseTtl.require(self.is_renewed(renewal) != Some(false), || {
             format!("{HELD:?} was renewed in time, and expired while apply was slow")
         })?;
-        // A client gives its lease up if it gets no answer. Only a checkpoint's reset has to be applied.
+        // A client abandons its lease if a keep-alive gets no response. So a keep-alive may wait for apply
+        // only to reset a lease checkpoint.
         let renewal = &self.history.operations()[renewal];
         let may_wait = self.swarm.knobs.lease_checkpoint_interval.is_some();
         Rule::Answered.require(may_wait || renewal.ended - renewal.started < nanos(TTL), || {
@@ -122,7 +123,7 @@ pub(super) fn all_exist() -> Compare {
     }
 }
 
-/// A transaction with so many of them.
+/// A transaction with this many `all_exist` conditions.
 pub(super) fn compare_all(conditions: usize) -> Request {
     let (compares, success) = (vec![all_exist(); conditions], vec![put("slow".into())]);
     Request::Write(Body::V3(Write::Txn(Txn { compares, success, failure: Vec::new() })))

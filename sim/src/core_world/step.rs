@@ -1,4 +1,4 @@
-//! The traffic of a core world, as its trace tells it.
+//! The trace records for the core world's messages, connections and disk reads.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use quorra_core::replica::Message;
 
 use crate::trace;
 
-/// A message in a few numbers.
+/// A compact summary of a message, for the trace.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) struct Summary {
     kind: &'static str,

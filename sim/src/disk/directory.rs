@@ -1,4 +1,4 @@
-//! The disk as the start procedure sees it, with the small files that steer a start.
+//! The disk as the start procedure sees it, including the small record files that control startup.
 
 use std::cell::RefCell;
 use std::mem;
@@ -73,7 +73,8 @@ impl Disk {
     }
 }
 
-/// Where a procedure finds a machine's disk. The machine owns it, and lends it while the procedure runs.
+/// A handle through which a procedure accesses a machine's disk. The machine owns the disk, and lends it
+/// while the procedure runs.
 #[derive(Clone)]
 pub(crate) struct LentDisk(Rc<RefCell<Disk>>);
 

@@ -1,9 +1,9 @@
-//! One file: the platter's bytes and, in order, the writes above them.
+//! A simulated file: its durable bytes (the "platter") and, in order, the unsynced writes on top of them.
 //!
-//! Linux keeps what is written in pages, and a sync writes the dirty ones. Where that fails it says
-//! so once; the pages stay readable and count as clean: a later sync succeeds and writes nothing,
-//! until somebody writes to such a page again. So an image has three layers: the platter, writes
-//! that a sync would bring there, and writes that only a reader still sees.
+//! Linux buffers writes in the page cache, and fsync writes the dirty pages. A failed fsync is reported only
+//! once. The pages stay readable but are marked clean, so a later fsync succeeds without writing them, unless
+//! they were modified again. An image therefore has three layers: the platter, dirty writes that a sync would
+//! persist, and "forsaken" writes that are readable but that no sync would persist.
 //!
 //! # Invariants
 //! - No page holds both a write that a sync would bring to the platter and one that it would not.
@@ -16,10 +16,10 @@ use bytes::Bytes;
 use crate::chance::Chance;
 use crate::faults::Fault;
 
-/// What a disk writes at once or not at all.
+/// The unit that a disk writes atomically.
 const SECTOR_BYTES: u64 = 512;
 const SECTOR: usize = 512;
-/// What the page cache keeps as one: dirty or clean.
+/// The unit in which the page cache tracks dirty data.
 const PAGE_BYTES: u64 = 4_096;
 
 /// What is written.
@@ -49,7 +49,7 @@ impl Data {
 struct Patch {
     offset: u64,
     data: Data,
-    /// A sync failed here: readers see it, and no sync writes it.
+    /// A sync of this write has failed: it is still readable, but later syncs skip it.
     forsaken: bool,
 }
 
@@ -58,7 +58,7 @@ impl Patch {
         self.offset + self.data.length()
     }
 
-    /// The part between two places.
+    /// The part of the write between two file offsets.
     fn between(&self, from: u64, to: u64) -> Option<Self> {
         let (from, to) = (self.offset.max(from), self.end().min(to));
         let data = || self.data.slice(from - self.offset, to - self.offset);
@@ -101,7 +101,7 @@ impl Image {
         self.unsynced.push(patch);
     }
 
-    /// Whatever was forsaken in the pages of a new write is written with it.
+    /// Marks forsaken data in the pages of a new write as dirty again, so that the next sync persists it.
     fn make_dirty(&mut self, new: &Patch) {
         if !self.unsynced.iter().any(|patch| patch.forsaken) {
             return;
@@ -119,7 +119,7 @@ impl Image {
         }
     }
 
-    /// Brings what is dirty to the platter.
+    /// Persists the dirty writes.
     pub(super) fn sync(&mut self) {
         for patch in std::mem::take(&mut self.unsynced) {
             match patch.forsaken {
@@ -129,8 +129,7 @@ impl Image {
         }
     }
 
-    /// A sync fails: of each dirty page it is open whether it reached the platter, and none is
-    /// dirty any more.
+    /// Simulates a failed sync: each dirty page may or may not be persisted, and all are marked clean.
     pub(super) fn fail_sync(&mut self, chance: &mut Chance) {
         let reaches = chance.pick(&[0, 0, 500]);
         let mut pages: BTreeMap<u64, bool> = BTreeMap::new();
@@ -150,7 +149,8 @@ impl Image {
         }
     }
 
-    /// Something on the platter is not what was written there: why, or none if nothing was.
+    /// Corrupts the durable bytes at a random offset. Returns the kind of fault, or `None` if the file is
+    /// empty or all zeros.
     pub(super) fn rot(&mut self, chance: &mut Chance) -> Option<Fault> {
         let last = self.synced.iter().rposition(|byte| *byte != 0)?;
         let at = chance.index(last + 1);
@@ -187,7 +187,7 @@ impl Image {
         self.is_rotten = true;
     }
 
-    /// What the platter holds.
+    /// The durable bytes.
     pub(super) fn synced(&self) -> &[u8] {
         &self.synced
     }
@@ -196,12 +196,12 @@ impl Image {
         self.synced.capacity()
     }
 
-    /// Whether the platter may hold something else than what was written.
+    /// Whether the durable bytes may be corrupted.
     pub(super) fn is_rotten(&self) -> bool {
         self.is_rotten
     }
 
-    /// Memory was short: clean pages are read from the platter again.
+    /// Simulates page-cache eviction: forsaken writes disappear, and reads return the durable bytes again.
     pub(super) fn evict(&mut self) {
         self.unsynced.retain(|patch| !patch.forsaken);
     }
@@ -237,8 +237,8 @@ impl Image {
         Self { synced: self.synced.clone(), unsynced: Vec::new(), is_rotten }
     }
 
-    /// Keeps, of each sector, a prefix of the writes to it; each further one `keep` times in 1,000.
-    /// Whether some were kept and some lost.
+    /// Simulates a power cut. Each sector keeps a prefix of its dirty writes, each further write with a
+    /// probability of `keep` per mille. Returns whether some were kept and some lost.
     pub(super) fn lose_power(&mut self, keep: u64, chance: &mut Chance) -> bool {
         let mut patches = std::mem::take(&mut self.unsynced);
         let end = patches.iter().map(Patch::end).max().unwrap_or(0);

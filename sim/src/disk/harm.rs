@@ -1,4 +1,4 @@
-//! What befalls files beside crashes: damage, writes that never arrive, somebody who tidies up.
+//! Disk faults other than crashes: corruption, lost writes and deleted files.
 
 use std::mem;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::chance::{Chance, SHORT};
 use crate::faults::Fault;
 
 impl Condition {
-    /// A fault makes it worse, for a while.
+    /// Applies a temporary disk fault.
     pub fn harm(&mut self, fault: Fault, chance: &mut Chance) {
         let latency = (SHORT, chance.spell());
         match fault {
@@ -23,23 +23,23 @@ impl Condition {
         }
     }
 
-    /// The disk is well again, but for a sync that is still to fail.
+    /// Ends the temporary faults. A pending sync failure remains.
     pub fn heal(&mut self, latency: (Duration, Duration)) {
         *self = Self { failing: self.failing, ..Self::good(latency) };
     }
 }
 
-/// How a disk goes bad.
+/// A kind of damage to a disk's files.
 #[derive(Clone, Copy, Debug)]
 pub struct Damage {
-    /// While its machine has no power: whoever starts there next finds it.
+    /// Whether the damage happens while the machine is powered off, so that the next start encounters it.
     pub is_found_late: bool,
     loses_log: bool,
     truncates_log: bool,
 }
 
 impl Damage {
-    /// Some damage.
+    /// Draws a random kind of damage.
     #[must_use]
     pub fn draw(chance: &mut Chance) -> Self {
         let is_found_late = chance.per_mille(700);
@@ -49,7 +49,7 @@ impl Damage {
 }
 
 impl Disk {
-    /// It goes bad, unless it holds nothing yet.
+    /// Damages the disk's files, if it has any.
     pub fn suffer(&mut self, damage: Damage) {
         self.has_suffered = true;
         if !(damage.loses_log && self.lose_log() || damage.truncates_log && self.truncate_log()) {
@@ -73,7 +73,7 @@ impl Disk {
         self.has_suffered = true;
     }
 
-    /// A fault makes its condition worse.
+    /// Applies a temporary fault to the disk's condition.
     pub(crate) fn harm(&mut self, fault: Fault, chance: &mut Chance) {
         self.condition.harm(fault, chance);
         self.has_failed |= matches!(fault, Fault::FullDisk | Fault::FailedReads);
@@ -84,7 +84,7 @@ impl Disk {
         self.has_failed
     }
 
-    /// A member has started from it.
+    /// Records a successful start. From now on, only remaining damage excuses lost records.
     pub(crate) fn started(&mut self) {
         self.may_have_lost &= self.is_damaged();
     }
@@ -104,8 +104,8 @@ impl Disk {
         images.flat_map(records).collect()
     }
 
-    /// Cuts off the newest records while nobody runs. False, and nothing happens, if the member has not
-    /// noted yet that there is a log.
+    /// Truncates the newest WAL records of a stopped member. Does nothing and returns false if there are too
+    /// few records, or no `mark` file yet to show that a WAL exists.
     pub(crate) fn truncate_log(&mut self) -> bool {
         let mut records = self.records();
         records.truncate(records.len().saturating_sub(self.chance.index(3)));
@@ -117,8 +117,8 @@ impl Disk {
         true
     }
 
-    /// While nobody runs, flips a bit that a member can repair: in a checkpoint, in a segment's header,
-    /// or in a WAL record that the newest one vouches for.
+    /// Flips a bit that the stopped member can repair: in a checkpoint, in a segment header, or in a WAL
+    /// record that the newest record proves to have been synced.
     pub(crate) fn flip_old_bit(&mut self) {
         let records = self.records();
         let vouched = records.last().map_or(0, |(_, newest)| newest.durable_before);
@@ -141,8 +141,8 @@ impl Disk {
         self.struck.push(Fault::FlippedBit);
     }
 
-    /// Whether something is not there that was written, or is something else: its member may
-    /// refuse to start. That is over when the file has gone, and a self-repair is complete.
+    /// Whether data is missing or corrupted, so that the member may refuse to start. This lasts until the
+    /// damaged file is gone and any self-repair is complete.
     #[must_use]
     pub fn is_damaged(&self) -> bool {
         self.is_repairing || self.is_rotten()
@@ -159,25 +159,26 @@ impl Disk {
         self.miswritten.iter().any(|file| self.has(*file))
     }
 
-    /// Whether it ever went bad: its member may have lost what it had acknowledged.
+    /// Whether the disk was ever damaged or rolled back, so that its member may have lost acknowledged
+    /// entries.
     #[must_use]
     pub fn has_suffered(&self) -> bool {
         self.has_suffered
     }
 
-    /// What has befallen it since this was last asked.
+    /// The faults that have taken effect since the last call.
     pub fn take_struck(&mut self) -> Vec<Fault> {
         mem::take(&mut self.struck)
     }
 
-    /// While nobody runs, the files of another disk take the place of its own.
+    /// Replaces the files of a stopped member with those of `copy`.
     pub fn put_back(&mut self, copy: Self) {
         (self.files, self.has_run, self.has_suffered) = (copy.files, copy.has_run, true);
         self.record_files = copy.record_files;
         self.may_have_lost = true;
     }
 
-    /// Damages a file at rest, if that holds anything.
+    /// Corrupts a random published file, unless that file is empty.
     pub(super) fn rot(&mut self) {
         let files = self.files.values_mut().filter_map(|slot| slot.published.as_mut());
         let mut images: Vec<&mut Image> = files.collect();
@@ -188,7 +189,7 @@ impl Disk {
         self.struck.extend(images[image].rot(&mut self.chance));
     }
 
-    /// What becomes of an operation on a disk that forgets.
+    /// Turns the next checkpoint write into a lost or misdirected write, if the disk is `forgetful`.
     pub(super) fn forget(&mut self, op: DiskOp) -> DiskOp {
         match op {
             DiskOp::Write { file: file @ File::Checkpoint(_), offset, bytes }
@@ -210,8 +211,10 @@ impl Disk {
         }
     }
 
-    /// The log is deleted while nobody runs, alone, with the checkpoints, or with every file but the
-    /// count of starts. False, and nothing happens, if its member has not noted yet that there is one.
+    /// Deletes a stopped member's WAL, sometimes with the checkpoints, and sometimes also with the origin,
+    /// mark and repair files.
+    ///
+    /// Does nothing and returns false if there is no `mark` file yet to show that a WAL exists.
     fn lose_log(&mut self) -> bool {
         let is_noted = self.is_noted();
         if is_noted {
@@ -229,7 +232,7 @@ impl Disk {
         is_noted
     }
 
-    /// Whether the log was deleted: no member may go on from here.
+    /// Whether the WAL was deleted. A member must refuse to start from this disk.
     #[must_use]
     pub fn lacks_log(&self) -> bool {
         self.lacks_log

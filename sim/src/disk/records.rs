@@ -13,7 +13,7 @@ const ROW_BYTES: usize = 17;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Record {
-    /// Within the bytes that it was read from.
+    /// The record's byte range in the buffer that it was read from.
     pub(crate) place: Range<usize>,
     pub(crate) sequence: u64,
     /// The newest record that was synced when this one was written.
@@ -24,11 +24,11 @@ pub(crate) struct Record {
     /// The index before the first entry.
     pub(crate) previous: Index,
     pub(crate) commit_index: Index,
-    /// Of its entries.
+    /// The terms of the record's entries.
     pub(crate) terms: Vec<Term>,
 }
 
-/// The records from `start` on, up to the first bytes that are none.
+/// Parses records from `start` on, and stops at the first bytes that are not a record.
 pub(crate) fn read(bytes: &[u8], start: usize) -> impl Iterator<Item = Record> {
     std::iter::successors(read_one(bytes, start), |last| read_one(bytes, last.place.end))
 }

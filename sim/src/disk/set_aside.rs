@@ -14,7 +14,7 @@ use super::file::Image;
 
 type Files = BTreeMap<File, Image>;
 
-/// See the module.
+/// The files that repairs have set aside on one disk.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SetAside {
     /// Complete states, by their numbers.
@@ -55,7 +55,8 @@ impl Disk {
         }
     }
 
-    /// A start does not list an outvoted state among the member's own files.
+    /// Moves copies of outvoted (divergent) states to the set-aside states, because a start does not list
+    /// them among the member's own files.
     pub(super) fn collect_outvoted(&mut self) {
         for (file, slot) in self.files.extract_if(.., |file, _| matches!(file, File::Outvoted(_))) {
             if let (File::Outvoted(number), Some(image)) = (file, slot.published) {
@@ -78,7 +79,7 @@ impl Disk {
         })
     }
 
-    /// The numbers that a running member finds.
+    /// The numbers of all set-aside states, including those created since the last start.
     pub(crate) fn all_set_aside_numbers(&self) -> Vec<u64> {
         self.set_aside.states.keys().copied().chain(self.outvoted().map(|it| it.0)).collect()
     }
@@ -112,7 +113,7 @@ impl Disk {
         salvage_files(moved.chain(own))
     }
 
-    /// The same of the newest state that a self-repair has set aside, if there is one.
+    /// Salvages the newest state that a self-repair has set aside, if there is one.
     pub(crate) fn salvage_set_aside(&self) -> Option<Result<Salvaged, RecoveryError>> {
         let states = self.set_aside.states.values().chain([&self.set_aside.partial]);
         let newest = states.rev().find(|files| files.contains_key(&File::Mark))?;

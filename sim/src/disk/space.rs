@@ -28,11 +28,11 @@ impl Default for Space {
 /// How another process has filled the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shortage {
-    /// It also takes all that the member frees.
+    /// No space is free, and the other process takes whatever the member frees.
     Total,
-    /// The same on a copy-on-write file system, where no file can be overwritten.
+    /// Like `Total`, on a copy-on-write file system, where even an overwrite fails.
     CopyOnWrite,
-    /// It leaves so many bytes for all files of the member.
+    /// The other process leaves this many bytes for all files of the member.
     Leaves(u64),
 }
 

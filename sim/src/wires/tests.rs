@@ -1,4 +1,4 @@
-//! What is read is what was written, and who is gone is noticed.
+//! Tests that simulated connections deliver bytes intact and in order, and detect a dead peer.
 
 use super::*;
 use crate::network::Weather;
@@ -17,7 +17,7 @@ fn wires(seed: u64, window: usize) -> (Wires, WireId) {
     (wires, id)
 }
 
-/// Lets so many nanoseconds pass; who knocks is let in.
+/// Advances time by this many nanoseconds, and accepts every incoming connection.
 fn pass(wires: &mut Wires, mut due: Vec<(u64, Happening)>, time: u64) -> Vec<(u64, Happening)> {
     let end = wires.now + time;
     loop {

@@ -1,4 +1,4 @@
-//! The members' disks at work, and what happens when one is damaged or lost.
+//! Runs the members' disk operations, and handles damaged and lost disks.
 
 use quorra_core::disk::{DiskOp, File, Lane, Ticket};
 use quorra_core::replica::Replica;
@@ -100,7 +100,7 @@ pub(super) fn on_lane_done(
         let recovered = recover_copy(world, seat)?;
         world.at(seat).0.shared.durability.check_recovered(&recovered)?;
         let (stage, member) = world.at(seat);
-        // A first start makes up one entry for each founder, or two after a restore.
+        // Bootstrap synthesizes one entry for each initial member, or two entries after a restore.
         let has_entries = recovered.raft().last().index.0 > stage.founders.len().max(2) as u64;
         // A salvage cannot know that a damaged snapshot was never installed, so it distrusts the WAL's end.
         if has_entries && !member.disk.has_miswritten_checkpoint() {
@@ -146,8 +146,8 @@ pub(crate) fn recover_copy(world: &mut impl World, seat: usize) -> Result<Box<Re
     Err(Rule::Starts.broken(&format!("m{seat} would not survive a power cut now: {problem}")))
 }
 
-/// A disk goes bad. Its member may learn of it at once, at its next start, or never. If the cluster
-/// cannot do without the disk, only what the member can write again is lost.
+/// Damages a disk. Its member may notice at once, at its next start, or never. If the cluster cannot tolerate
+/// the loss of this disk, only a checkpoint write is lost, which the member can repeat.
 pub(super) fn damage(world: &mut impl World, seat: usize) -> bool {
     if !world.can_spare(seat) {
         world.at(seat).1.disk.condition.forgetful = true;
@@ -188,7 +188,7 @@ pub(crate) fn note_damage(world: &mut impl World, seat: usize) -> bool {
     world.at(seat).1.disk.is_damaged()
 }
 
-/// A member does not start. That is correct only if its disk is to blame.
+/// Handles a failed start, which is correct only if a disk fault explains it.
 pub(crate) fn on_refusal(world: &mut impl World, seat: usize, refusal: StartError) -> Verdict {
     let (stage, member) = world.at(seat);
     stage.trace.record(stage.now, &Step::Refused { seat, refusal });

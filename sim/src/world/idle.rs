@@ -9,11 +9,12 @@ use crate::check::{Rule, Verdict};
 
 /// The time in which a member closes its WAL and writes its mark, in nanoseconds.
 pub(crate) const SETTLING: u64 = 2_300_000_000;
-/// How long it is watched after that.
+/// How long the cluster is observed after `SETTLING`, in nanoseconds.
 pub(crate) const WATCHED: u64 = 1_000_000_000;
-/// A write with more time to go was begun while its disk was slow, and holds up those after it.
+/// A write that needs more than this many nanoseconds to finish began while its disk was slow, and delays
+/// later writes.
 const SLOW_WRITE: u64 = 200_000_000;
-/// Turns in that time, beside those for heartbeats.
+/// The most turns that a member may take during `WATCHED`, in addition to those for heartbeats.
 const TURNS_MAX: u64 = 400;
 
 /// What a process has done since its start.

@@ -36,7 +36,8 @@ use crate::trace::Trace;
 use crate::versions::Versions;
 pub(crate) use step::Step;
 
-/// An event that both worlds know. A `u64` after a seat is the incarnation that it is meant for.
+/// An event common to the core world and the fleet. A `u64` after a seat is the incarnation that it applies
+/// to.
 #[derive(Debug)]
 pub(crate) enum Planned {
     /// A disk lane has finished its work.
@@ -68,26 +69,27 @@ pub(crate) enum Signal {
 /// The state that this module keeps in a world.
 #[derive(Debug, Default)]
 pub(crate) struct Shared {
-    /// While the scene of `slow_disks` lasts, the end of an earlier fault makes no disk fast.
+    /// Set during the `slow_disks` scene, so that the end of an earlier disk fault does not restore normal
+    /// latency.
     pub(crate) keeps_disks_slow: bool,
     pub(crate) durability: Durability,
-    /// The seat whose directory may go back in time: the cluster cannot count on its vote.
+    /// The seat whose directory may be rolled back. The cluster cannot count on its vote.
     pub(crate) rolled_back: Option<usize>,
     /// The next member that reaches one of these moments crashes.
     bad_moments: BTreeSet<Rare>,
-    /// How many faults were aimed at steps.
+    /// How many faults `moments::at_step` has scheduled.
     aimed: usize,
-    /// The members that have ever known that the other voters are a quorum.
+    /// The members that have ever had a configuration in which the other voters form a quorum without them.
     dispensable: BTreeSet<MemberId>,
     seen: BTreeMap<usize, processes::Seen>,
     /// The newest entry that any member has applied, for each history.
     applied: BTreeMap<usize, Index>,
-    /// What that was at each member's first start.
+    /// The value of `applied` at each member's first start. Zero for initial members.
     joined_at: BTreeMap<MemberId, Index>,
 }
 
 impl Shared {
-    /// Checks a member that serves its state.
+    /// Checks that a serving member has applied everything that was applied before it joined.
     pub(crate) fn check_joined(&self, seat: usize, replica: &Replica) -> Verdict {
         let joined_at = self.joined_at.get(&replica.id()).copied().unwrap_or_default();
         Rule::Joined.require(applied(replica) >= joined_at, || {
@@ -112,13 +114,13 @@ impl Shared {
         self.activity(seat).busy_until
     }
 
-    /// Whether the newest process in this seat has installed a snapshot. It cannot know the results of
-    /// the writes in that, so their calls wait for their timeout.
+    /// Whether the newest process in this seat has installed a snapshot. It cannot know the results of the
+    /// writes that the snapshot covers, so their calls time out.
     pub(crate) fn has_installed(&self, seat: usize) -> bool {
         self.seen.get(&seat).is_some_and(|seen| seen.installations > 0)
     }
 
-    /// How many snapshots that process has installed.
+    /// How many snapshots the newest process in this seat has installed.
     pub(crate) fn installations(&self, seat: usize) -> u64 {
         self.seen.get(&seat).map_or(0, |seen| seen.installations)
     }
@@ -152,7 +154,8 @@ pub(crate) struct Seat<'a> {
     pub(crate) id: MemberId,
     pub(crate) incarnation: u64,
     pub(crate) founder: bool,
-    /// None if it is not known which other members it must agree with.
+    /// The history that the member belongs to. `None` if it is unknown which other members it must agree
+    /// with.
     pub(crate) history: Option<usize>,
     pub(crate) standing: &'a mut Standing,
     pub(crate) disk: &'a mut Disk,
@@ -164,9 +167,9 @@ pub(crate) struct Seat<'a> {
 /// What faults do to a running process.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Handicap {
-    /// It stands still until then.
+    /// The process is paused until this time.
     pub(crate) paused: u64,
-    /// It dies in its next turn, after so many effects.
+    /// The process crashes in its next turn, after at most this many effects.
     pub(crate) dies_after: Option<usize>,
 }
 
@@ -237,7 +240,7 @@ pub(crate) trait World {
     /// Whether the cluster can do without this member's disk.
     fn can_spare(&self, seat: usize) -> bool;
 
-    /// Whether this member's directory may go back in time.
+    /// Whether this member's directory may be replaced by an older copy.
     fn can_roll_back(&self, seat: usize) -> bool;
 
     /// The member's directory was lost or replaced: the world drops what it remembers of it.

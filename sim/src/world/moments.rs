@@ -5,7 +5,7 @@ use crate::chance::nanos;
 use crate::coverage::Rare;
 use crate::faults::Fault;
 
-/// A member has reached a moment. If a fault waits for that, it crashes within so many nanoseconds.
+/// Crashes a member within `within` nanoseconds, if a fault is waiting for the moment that it has reached.
 pub(super) fn at_moment(world: &mut impl World, seat: usize, moment: Rare, within: u64) {
     let is_staging = world.is_staging();
     let (stage, member) = world.at(seat);
@@ -22,7 +22,7 @@ const AIMED: [Fault; 8] = {
     use Fault::{FailedSync, FullDisk, Kill, Partition, Pause, Reset, SlowDisk, SlowLink};
     [Kill, Pause, Partition, SlowLink, Reset, SlowDisk, FullDisk, FailedSync]
 };
-/// Each of these faults causes more steps, so a run has a limit.
+/// The limit on aimed faults per run. Each causes more protocol steps, which would attract more faults.
 const AIMED_MAX: usize = 4;
 
 /// A member has taken a step of an election, a transfer, a membership change or a start. One of the seed's

@@ -1,4 +1,4 @@
-//! Faults strike, each kind at its own mean rate, until the time of faults is over.
+//! Injects faults, each kind at its own mean rate, until the fault phase ends.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::network::PARTITIONS;
 use crate::rollback::{self, Rollback};
 use crate::versions::Operation;
 
-/// How often operators change the members while another fault strikes once.
+/// The factor by which membership changes are more frequent than their drawn rate.
 const MEMBERSHIP_STRIKES: u64 = 4;
 /// The moments that [`Fault::BadMoment`] waits for.
 const BAD_MOMENTS: [Rare; 4] = [
@@ -32,7 +32,7 @@ pub(crate) fn begin(world: &mut impl World) {
     }
 }
 
-/// Ends all faults that last.
+/// Ends the ongoing network, disk, process and memory faults.
 pub(crate) fn end(world: &mut impl World) {
     disturbances::survey(world);
     let stage = world.stage();
@@ -66,7 +66,7 @@ pub(super) fn on_strike(world: &mut impl World, fault: Fault) {
     strike_any(world, fault);
 }
 
-/// A fault strikes once, at any running member.
+/// Injects a fault once, at a random running member.
 pub(crate) fn strike_any(world: &mut impl World, fault: Fault) {
     let running = world.running();
     if running.is_empty() || world.is_staging() {
@@ -93,7 +93,8 @@ fn strike_at(world: &mut impl World, fault: Fault, victim: usize, running: &[usi
     disturbances::survey(world);
 }
 
-/// Returns whether it had an effect. Faults that take effect later are counted then.
+/// Injects a fault, and returns whether it had an effect. A deferred fault returns false, and is counted when
+/// it takes effect.
 fn strike(world: &mut impl World, fault: Fault, victim: usize, running: &[usize]) -> bool {
     match fault {
         Fault::Partition => partition(world),
@@ -214,7 +215,7 @@ pub(super) fn on_crash(world: &mut impl World, seat: usize, incarnation: u64) {
     let (stage, member) = world.at(seat);
     if stage.troubled && member.incarnation == incarnation {
         let how = stage.chance.pick(&[Crash::Process, Crash::Power]);
-        // After a quick restart, the election that it voted in is still going on.
+        // Short delays let the member return during the election in which it has voted.
         let within = stage.chance.pick(&[2, 20, 3_000]);
         world.crash(seat, how);
         world.start_within(seat, within);
@@ -230,7 +231,8 @@ fn begin_rollback(world: &mut impl World, fault: Fault, victim: usize) {
     }
 }
 
-/// Ends the member, and then waits for the others until it would be started anyway.
+/// Crashes the member, and polls until its peers can tolerate the rollback. Gives up if the member restarts
+/// first.
 pub(super) fn on_rollback(world: &mut impl World, mut rollback: Box<Rollback>) -> Verdict {
     let (seat, may_roll_back) = (rollback.seat, world.can_roll_back(rollback.seat));
     let others = world.replicas().enumerate();
@@ -259,7 +261,7 @@ pub(super) fn on_rollback(world: &mut impl World, mut rollback: Box<Rollback>) -
     Ok(())
 }
 
-/// Starts a member that has ended on an older copy of its directory.
+/// Replaces a stopped member's directory with an older copy, and starts the member.
 pub(crate) fn put_back(world: &mut impl World, seat: usize, fault: Fault, copy: Disk) -> Verdict {
     let (stage, member) = world.at(seat);
     stage.trace.strike(fault);

@@ -15,14 +15,14 @@ use crate::faults::Fault;
 use crate::fleet::SECOND;
 use crate::member::{self, Standing, StartError};
 
-/// What a membership change is synced within, in nanoseconds.
+/// The time within which a member is expected to sync a membership change, in nanoseconds.
 const CHANGE_TIME: u64 = 100_000_000;
 
 /// A member that has lost data can contradict itself, or send a damaged snapshot, until all peers have noticed.
 const LOST_DATA: Need<'_> =
     Need { rule: Rule::Protocol, causes: &[(Scope::Any, &[Cause::Damage])], delay: 30 * SECOND };
 
-/// What a process showed after its last turn.
+/// What was observed of a process up to its last turn.
 #[derive(Debug, Default)]
 pub(super) struct Seen {
     applied: Index,
@@ -32,14 +32,15 @@ pub(super) struct Seen {
     members: (usize, usize),
     /// It has loaded a snapshot, which was not compared with a replay of the log yet.
     has_loaded: bool,
-    /// The same, but the log is not known from its first entry on, so a peer's state has to serve.
+    /// A loaded snapshot must still be compared with a peer's state, because the ledger is too incomplete for
+    /// a replay.
     awaits_peer: bool,
     pub(super) activity: Activity,
     pub(super) is_stopping: bool,
     pub(super) installations: u64,
 }
 
-/// Recovers a replica from a member's disk. Returns none if the member rightly does not start.
+/// Recovers a replica from a member's disk. Returns `None` if the start fails for a legitimate reason.
 pub(crate) fn recover(
     world: &mut impl World,
     seat: usize,
@@ -131,7 +132,7 @@ pub(crate) fn crashed(world: &mut impl World, seat: usize, how: Crash) {
     disturbances::survey(world);
 }
 
-/// Compares what a member shows with its disk, and with what any member has ever shown.
+/// Checks a member's state against its disk, and against everything observed of any member so far.
 pub(crate) fn observe(world: &mut impl World, seat: usize) -> Verdict {
     check_view(world, seat)?;
     let (stage, member) = world.at(seat);
@@ -209,7 +210,7 @@ fn check_view(world: &mut impl World, seat: usize) -> Verdict {
     Ok(())
 }
 
-/// A member reports something. It may blame its disk only if that has had a fault.
+/// Checks a member's notice. A report of lost or damaged data must be explained by an injected fault.
 pub(crate) fn on_notice(world: &mut impl World, seat: usize, notice: Notice) -> Verdict {
     let (stage, member) = world.at(seat);
     stage.trace.record(stage.now, &Step::Notice { seat, notice });

@@ -1,7 +1,7 @@
 //! All disks are slow at once: each fsync takes longer than the election timeout.
 //!
-//! This strikes among the other faults. Afterwards it is staged alone, because only then must writes
-//! commit.
+//! This fault is first injected together with the others. Afterwards it is staged alone, because writes are
+//! required to commit only if there is no other fault.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ fn set_latency(world: &mut impl World, latency: (Duration, Duration)) {
     }
 }
 
-/// The fault, for a while.
+/// Makes every disk slow for a random time.
 pub(super) fn strike(world: &mut impl World) {
     let sync = slow_down(world).as_millis();
     for seat in 0..world.replicas().count() {
@@ -39,7 +39,7 @@ pub(super) fn strike(world: &mut impl World) {
     }
 }
 
-/// The staged fault. The world asks `writer` for writes until [`Self::is_over`].
+/// The staged fault. The world sends writes to `writer` until [`Self::is_over`].
 pub(crate) struct Scene {
     pub(crate) writer: usize,
     term: Term,
