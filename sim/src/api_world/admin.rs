@@ -36,7 +36,7 @@ pub(super) struct Admin {
 }
 
 impl Admin {
-    /// Applies a command that its caller may give.
+    /// Applies a command that has already been authorized.
     pub(super) fn apply(&mut self, body: &Body) -> Result<(), Refusal> {
         match body {
             Body::V3Auth(change) => return self.rights.apply(change),

@@ -17,7 +17,7 @@ use super::validation::failure;
 use crate::check::{Verdict, require};
 
 impl Oracle<'_> {
-    /// The request is valid and permitted, and its entry, if it has one, has taken effect.
+    /// Checks the response to a valid and permitted request, whose entry, if any, has been applied.
     pub(super) fn check_admin(&self, request: &Request, response: &mut Response) -> Verdict {
         match request {
             Request::LogIn(login) => self.check_login(login, &response.unary()?),
@@ -130,7 +130,7 @@ impl Oracle<'_> {
         })
     }
 
-    /// The scene about limits compares `delayed` and `refused`.
+    /// Compares a list of limits, except for `delayed` and `refused`, which the limit scenes check.
     fn check_limits(&self, states: &[State], received: &Received<LimitsResponse>) -> Verdict {
         let shown = received.as_ref().map_or(&[][..], |it| &it.limits);
         let allowed = states.iter().map(|state| {

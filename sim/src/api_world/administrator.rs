@@ -1,4 +1,4 @@
-//! The clients that set up and change users, roles, alarms and limits, and the tokens that others show.
+//! Sets up and changes users, roles, alarms and limits, and chooses the auth tokens that clients send.
 
 use quorra_core::replica::AutoCompaction;
 use quorra_core::store::v3::auth::{Caller, ROOT};
@@ -17,7 +17,7 @@ use crate::disturbances::Cause;
 use crate::faults::{Part, Swarm};
 use crate::world::World;
 
-/// What is administered in a run.
+/// The authentication, alarm and limit features that a run uses.
 pub(super) struct Setup {
     pub(super) has_users: bool,
     pub(super) token_ttl: u64,
@@ -109,7 +109,7 @@ impl Session<'_> {
         let grant = proto::AuthUserGrantRoleRequest { user: "ann".into(), role: "blue".into() };
         self.send_admin(anybody, Request::GrantRole(grant));
         self.settle()?;
-        // Otherwise it is enabled under load, with watches open.
+        // Otherwise authentication is enabled later, under load and with watches open.
         if self.world.chance.per_mille(700) {
             self.send_admin(anybody, Request::Enable);
             self.settle()?;
@@ -143,7 +143,8 @@ impl Session<'_> {
         Client { token: self.world.checker.tokens.newest(ROOT), ..Client::default() }
     }
 
-    /// Keeps the run productive: users log in again, and alarms and disabled authentication do not last.
+    /// Keeps most requests from failing: renews outdated tokens, and sometimes disarms the alarms. Also
+    /// sometimes enables authentication again.
     pub(super) fn administer(&mut self) {
         let (checker, now) = (&self.world.checker, self.now());
         let state = checker.ledger.newest().clone();
@@ -237,7 +238,7 @@ impl Session<'_> {
         }
     }
 
-    /// Mostly of a range that the role has.
+    /// Draws a request to revoke a permission, usually one that the role has.
     fn draw_revocation(&mut self) -> proto::AuthRoleRevokePermissionRequest {
         let mut request: proto::AuthRoleRevokePermissionRequest = self.draw();
         let roles = &self.world.checker.ledger.newest().admin.rights.rules.roles;
@@ -248,7 +249,7 @@ impl Session<'_> {
         request
     }
 
-    /// Mostly with the right password, and otherwise with an old one or another user's.
+    /// Draws a login, usually with the right password, and otherwise with an old one or another user's.
     pub(super) fn draw_login(&mut self) -> Request {
         let user = self.world.chance.pick(&["root", "ann", "bob", "cat", "nobody"]);
         let right = self.login_of(user).filter(|_| self.world.chance.per_mille(600));

@@ -101,7 +101,7 @@ impl Checker {
         Ok(())
     }
 
-    /// An entry must name the user that its call has shown.
+    /// Checks that an entry names the user that its call's credentials identify.
     fn check_caller(&self, token: Token, caller: &Caller) -> Verdict {
         let call = &self.calls[&token];
         if let Request::V2(_) = call.request {
@@ -262,7 +262,8 @@ impl Checker {
     }
 }
 
-/// What a command of `Lock` or `Election` changes: one key, if that has a certain revision.
+/// The model's operation for a `Lock` or `Election` command, which changes at most one key, possibly on
+/// the condition of its revision.
 fn contest_write(write: &Write, store: &Store) -> Option<proto::RequestOpKind> {
     let first = match write {
         Write::DeleteRange(delete) => Some(Op::DeleteRange(delete.clone())),

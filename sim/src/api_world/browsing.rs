@@ -116,7 +116,7 @@ impl Oracle<'_> {
         })
     }
 
-    /// Events can be read up to the revision `last`.
+    /// The expected `Changes` response if events are readable up to revision `last`.
     fn changes(&self, request: &ChangesRequest, store: &Store, last: i64) -> ChangesResponse {
         let mut response =
             ChangesResponse { member: self.member(), header: header(store), ..Default::default() };
@@ -169,7 +169,7 @@ fn child(request: &ChildrenRequest, store: &Store, kv: &KeyValue) -> Option<Row>
     Some(Row { name, since: since.into(), ..row(store, kv) })
 }
 
-/// The versions that a revision has written. That of a delete has the number 0.
+/// The key versions that a revision has written. A deletion has version 0.
 fn written(store: &Store, revision: i64) -> impl DoubleEndedIterator<Item = &KeyValue> {
     store.at(revision).events.iter().flat_map(|event| &event.kv)
 }

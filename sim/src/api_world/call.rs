@@ -17,9 +17,9 @@ pub(super) enum Request {
     V3(v3::Request),
     Watch(WatchStream),
     KeepAlive,
-    /// Of this page.
+    /// A GET of the metrics or statistics at this path.
     Scrape(&'static str),
-    /// A scene checks its response. It has this method in the audit log.
+    /// A call whose response a scene checks. Holds its method name in the audit log.
     Scripted(String),
 }
 
@@ -27,19 +27,19 @@ pub(super) struct Call {
     pub(super) request: Request,
     pub(super) peer: Peer,
     pub(super) credential: Credential,
-    /// The command that it must cause unless it is rejected, until that is applied.
+    /// The command that the call must append to the log unless it is rejected. Cleared once applied.
     pub(super) awaits: Option<Body>,
     pub(super) sent: Sent,
     pub(super) entry: Option<Entry>,
     pub(super) response: Response,
 }
 
-/// The entry of a write.
+/// The log entry of a write.
 pub(super) struct Entry {
     pub(super) command: Command,
-    /// The position of the state that it has met.
+    /// The ledger position of the state that the entry was applied to.
     pub(super) before: usize,
-    /// Why it has had no effect, unless that is for the stores to say.
+    /// The auth or alarm error that rejected the entry. Store errors are checked with the response.
     pub(super) refusal: Option<Failure>,
 }
 

@@ -39,7 +39,7 @@ pub(super) struct Checker {
     knobs: Knobs,
     pub(super) audit: Audit,
     pub(super) calls: BTreeMap<Token, Call>,
-    /// If a scene wants them, the calls that are over, and since when.
+    /// During a scene, the finished calls and their end times.
     pub(super) finished: Option<BTreeMap<Token, (u64, Call)>>,
     /// A scene has caused an overload, and checks itself which requests are refused for it.
     pub(super) is_overloaded: bool,
@@ -191,7 +191,8 @@ impl Checker {
         Ok(())
     }
 
-    /// Judges the oldest request in flight on the keep-alive stream, which has got this error or none.
+    /// Checks the authorization of the oldest renewal in flight, which has ended with `error` or
+    /// succeeded.
     fn check_renewal(&self, credential: Credential, error: &Option<(u64, String)>) -> Verdict {
         let Some(&(id, sent)) = self.leases.renewals.front() else { return one_of(error, [None]) };
         let needs = [if id == 0 { Need::Name } else { Need::Lease(LeaseId(id), Access::Write) }];
@@ -301,7 +302,8 @@ impl Checker {
         self.schedule.check_overdue(&self.ledger)
     }
 
-    /// The member is idle, and was so during a scrape and a progress request on each stream.
+    /// Checks that watches have caught up and metrics are right. The member must have been idle since
+    /// before the last scrape and a progress request on each stream.
     pub(super) fn check_idle(&self) -> Verdict {
         let (mut streams, mut watchers, mut v2_watchers) = (0, 0, 0);
         for (token, call) in &self.calls {
@@ -328,7 +330,7 @@ pub(super) fn is_refused_for_load(response: &Response) -> bool {
         .any(|text| response.has_error(text))
 }
 
-/// The call has not ended with one of the judgement's refusals.
+/// Requires that the model permits a call which the member has not denied in an expected way.
 fn check_permitted(judgement: &Judgement, error: &Option<(u64, String)>) -> Verdict {
     Rule::Permission.require(!judgement.permitted.is_empty(), || {
         format!("it has the error {error:?}, but the model gives one of {:?}", judgement.refusals)

@@ -23,7 +23,7 @@ use crate::http::http1;
 use crate::http::protocol::Talk;
 use crate::http::talk::{Call, Token};
 
-/// So many connections speak HTTP/2, and as many after them speak HTTP/1.1.
+/// The number of HTTP/2 connections. The same number of HTTP/1.1 connections follows them.
 pub(super) const CONNECTIONS: usize = 2;
 /// Below the member's `--max-request-bytes`.
 const REQUEST_BYTES_MAX: usize = 60_000;
@@ -32,7 +32,7 @@ impl Session<'_> {
     pub(super) fn connect(&mut self) {
         for connection in 0..2 * CONNECTIONS {
             let mut habits = Habits::draw(&mut self.world.chance);
-            // The pings of a client that reads late would count as too many.
+            // A client that reads late could exceed the member's limit on pings.
             habits.pings = false;
             (habits.compresses, habits.has_no_table) =
                 (self.world.chance.per_mille(200), self.world.chance.per_mille(200));
@@ -84,13 +84,13 @@ impl Session<'_> {
             Activity::RangeStream => v3::Request::RangeStream(self.draw()),
             Activity::Delete => v3::Request::Op(Op::DeleteRange(self.draw())),
             Activity::Txn => v3::Request::Op(Op::Txn(self.draw())),
-            // It would hide whether the member compacts by itself.
+            // A manual compaction would hide whether automatic compaction works.
             Activity::Compact if self.world.swarm.knobs.auto_compaction != AutoCompaction::Off => {
                 return None;
             }
             Activity::Compact => v3::Request::Compact(self.draw()),
             Activity::Hash => v3::Request::HashKv(self.draw()),
-            // It takes long to restore one.
+            // Snapshots are rare, because restoring one for the check is slow.
             Activity::Snapshot if self.world.chance.per_mille(250) => v3::Request::Snapshot,
             Activity::Browse => v3::Request::Browse(match self.world.chance.index(4) {
                 0 => Query::Children(self.draw()),
@@ -132,7 +132,8 @@ impl Session<'_> {
         Client { connection, token: self.draw_token(prefers_root), prefers_json }
     }
 
-    /// Returns none if it is not sent.
+    /// Sends a v3 request. Returns `None` instead if it is too large, or if an identical write is still
+    /// waiting, so that their log entries could not be told apart.
     pub(super) fn send_v3_as(&mut self, client: Client, request: v3::Request) -> Option<Token> {
         // etcd's shortest TTL is one and a half election timeouts, rounded up.
         let ttl_min = (nanos(self.world.swarm.knobs.election_timeout) * 3 / 2).div_ceil(SECOND);
@@ -261,7 +262,8 @@ impl Session<'_> {
         }
     }
 
-    /// The client counts only if no keep-alive stream is open. A denial ends the stream.
+    /// Sends a renewal on the keep-alive stream. `client` is only used if a new stream has to be
+    /// opened, for example after a denial has ended the last one.
     pub(super) fn renew_as(&mut self, client: Client, request: &proto::LeaseKeepAliveRequest) {
         let open = self.tokens(|it| matches!(it, Request::KeepAlive)).pop();
         let token = open.unwrap_or_else(|| {

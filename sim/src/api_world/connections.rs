@@ -39,7 +39,8 @@ impl Workload for Server {
     fn on_news(&mut self, news: News) -> Verdict {
         match news {
             News::Turn(_) => self.has_taken_turn = true,
-            // Users and roles may change while a password is hashed or a JWT is read.
+            // Jobs are delayed, so that users and roles can change while a password is hashed or a JWT
+            // is read.
             News::Job(seat, incarnation, id, job) => {
                 let (result, delay) = (
                     self.work(*job, self.fleet.now),

@@ -73,7 +73,8 @@ impl Counters {
         self.add(&format!("{name}Fail"), usize::from(!is_success));
     }
 
-    /// The member was idle at the last scrape. `watchers` are those of v3 and of v2.
+    /// Compares the last scrape, at which the member must have been idle. `watchers` counts v3's, then
+    /// v2's.
     pub(super) fn check(&self, store: &Store, streams: usize, watchers: [usize; 2]) -> Verdict {
         let gauges = [
             ("etcd_debugging_mvcc_current_revision", store.revision() as f64),

@@ -43,7 +43,7 @@ struct Call {
     sent: u64,
     /// The oldest entry whose state the response may show.
     oldest: usize,
-    /// The process that it is meant for.
+    /// The member's incarnation when the call was sent.
     incarnation: u64,
     reply: Reply,
 }
@@ -97,7 +97,7 @@ impl Model {
                 }
                 _ => {}
             }
-            // Members revoke the leases of `?ttl` too.
+            // Members also revoke the leases that they granted for the HTTP API's `ttl` parameter.
             let may_be_own =
                 matches!(&body, Some(Body::LeaseRevoke { lease, .. }) if lease.0 >> 32 > 0);
             if let Some(known) = known.filter(|_| !may_be_own) {
@@ -113,10 +113,11 @@ impl Model {
     }
 }
 
-/// See the module.
+/// The clients that send generated requests, and a model of each history.
 pub(crate) struct Generated {
     generator: Generator,
-    /// Another workload's rules need the first write of each cluster, and all of its revisions.
+    /// Set when running beside another workload, whose checks need to make each cluster's first write,
+    /// and need its revisions uncompacted.
     is_guest: bool,
     /// Until then, requests are also sent without faults.
     sends_until: u64,
@@ -195,7 +196,7 @@ impl Generated {
         } else {
             draw(&mut self.generator, store, !self.is_guest)
         });
-        // A member may be in the middle of its newest entry.
+        // The member may have applied its newest entry only in part.
         let oldest = match is_serializable(&request) {
             true => replica.status().applied_index.0.saturating_sub(1) as usize,
             false => states.len() - 1,
@@ -372,7 +373,8 @@ impl Expected<'_> {
         }
     }
 
-    /// The header's term is read when the response is written, and so is its revision if that `is_late`.
+    /// Compares a response with the model. The header's term is not checked, because it is read when
+    /// the response is written. With `is_late`, the revision is read then too, and may be newer.
     fn compare<M: Debug + PartialEq>(
         &self,
         mut received: Received<M>,

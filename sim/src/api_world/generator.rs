@@ -16,7 +16,7 @@ use crate::tenants::hash;
 const LEASES: [i64; 4] = [1, 2, -3, i64::MAX];
 pub(super) const USERS: [&str; 4] = ["root", "ann", "bob", "cat"];
 pub(super) const ROLES: [&str; 4] = ["root", "red", "blue", "green"];
-/// Lists are empty in messages that are nested deeper.
+/// Repeated fields stay empty in messages that are nested deeper than this.
 const DEPTH_MAX: usize = 4;
 /// A multiple of the number of variants in each `oneof`.
 const VARIANTS_MULTIPLE: usize = 60;
@@ -150,7 +150,7 @@ impl Generator {
         .into()
     }
 
-    /// A new one of at least this length.
+    /// Draws a new, unique password of at least this length.
     pub(super) fn password(&mut self, length: usize) -> String {
         let password = format!("{:p>length$}", self.passwords.len());
         self.passwords.insert(hash(&password).0, password.clone());
@@ -190,7 +190,8 @@ impl Generator {
     }
 
     pub(super) fn key(&mut self) -> Bytes {
-        // The audit log and `top` cut it, within a character.
+        // A key so long that the audit log and `top` truncate it, with the limit inside a UTF-8
+        // character.
         if self.chance.per_mille(3) {
             return format!("k{}", "\u{e9}".repeat(520)).into();
         }

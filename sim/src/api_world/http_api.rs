@@ -34,7 +34,7 @@ type States = Vec<(Rc<Store>, Option<Body>)>;
 #[derive(Debug)]
 struct Request {
     call: talk::Call,
-    /// As in the v3 API.
+    /// `key` and `end` form a range as in the v3 API.
     key: Bytes,
     end: Bytes,
     /// What a put must store.
@@ -58,7 +58,8 @@ struct Call {
 #[derive(Default)]
 pub(super) struct HttpClients {
     open: Vec<Call>,
-    /// The history, key and value of each put that was refused as without effect. Such a value is unique.
+    /// The history, key and value of each put whose error status promises that it had no effect. The
+    /// values are unique, so none may ever appear in the store.
     refused: Vec<(usize, Bytes, Bytes)>,
 }
 
@@ -276,7 +277,8 @@ fn bounds(keys: &v3::Interval) -> (Bytes, Bytes) {
     }
 }
 
-/// A transaction that a member has made of such a request, for the model. Its failure branch only reads.
+/// Converts a transaction that a member has built for an HTTP API request into the model's form. The
+/// failure branch is dropped, because it only reads.
 pub(super) fn transaction(txn: &v3::Txn) -> Op {
     use proto::{CompareResult as Result, CompareTarget as Target, ComparedField as Field};
     let compares = txn.compares.iter().map(|it| {

@@ -16,7 +16,7 @@ use crate::describe::Time;
 /// etcd looks for expired leases twice a second.
 const EXPIRY_DELAY: u64 = SECOND / 2;
 
-/// When etcd tries again to revoke a lease, if an alarm has kept it from that.
+/// How long etcd waits before it retries a revocation that an alarm has blocked.
 const EXPIRY_RETRY: u64 = 7 * SECOND;
 /// The time for the member to finish what it has begun, such as a renewal or a checkpoint.
 const SLACK: u64 = SECOND / 4;
@@ -45,7 +45,7 @@ impl Lifetime {
         known.map(|(_, end)| *end).fold(self.promises[0].1, u64::max)
     }
 
-    /// The seconds that a new leader would give it.
+    /// The TTL in seconds that a new leader would give the lease.
     fn inheritance(&self) -> u64 {
         if self.checkpoint.1 > 0 { self.checkpoint.1 } else { self.ttl }
     }
@@ -62,10 +62,10 @@ impl Lifetime {
 pub(super) struct Leases {
     /// What a new leader adds to each lease: an election timeout.
     grace: u64,
-    /// Between two rounds of checkpoints. None if the leader makes none.
+    /// The lease checkpoint interval, or `None` if lease checkpoints are off.
     interval: Option<u64>,
     term_began: u64,
-    /// When the process last went on after a pause.
+    /// When the process last resumed after a pause.
     resumed: u64,
     /// Renewals whose stream has ended, and until when the member may still carry them out.
     abandoned: Vec<(i64, u64)>,
@@ -129,7 +129,7 @@ impl Leases {
         self.abandoned.extend(self.renewals.drain(..).map(|(id, _)| (id, now + SLACK)));
     }
 
-    /// The process has stood still, and this much of that time does not count.
+    /// Extends all leases by `uncounted`, the part of a process pause that does not count against TTLs.
     pub(super) fn on_pause(&mut self, uncounted: u64, now: u64) {
         self.resumed = now;
         for lifetime in self.lifetimes.values_mut() {
@@ -246,7 +246,8 @@ impl Leases {
         leases.map(|(id, lease)| (self.ends(*lease, ledger.sent_now(), ledger.now).1, *id)).min()
     }
 
-    /// Once a long lease has a whole second less than a new leader would give it, the next round logs that.
+    /// Requires a lease checkpoint in the next round once a long lease has a full second less left than
+    /// a new leader would give it.
     fn check_checkpointed(&self, lease: Index, now: u64) -> Verdict {
         let (lifetime, Some(interval)) = (&self.lifetimes[&lease], self.interval) else {
             return Ok(());

@@ -45,7 +45,7 @@ pub(super) struct Ledger {
     pub(super) commit_index: u64,
     /// The position of the newest state that the member has applied completely.
     pub(super) visible: usize,
-    /// The revision when the member last had no work in slices. Its events can be read.
+    /// The revision at which the member last had no sliced work pending. Events up to it can be read.
     pub(super) watchable: i64,
 }
 

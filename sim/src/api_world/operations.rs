@@ -1,4 +1,4 @@
-//! The keys that a v3 request names. Permissions, the audit log and `top` all go by them.
+//! The keys that a v3 request names. The models of permissions, the audit log and `top` all use them.
 
 use bytes::Bytes;
 use quorra_core::store::v3::auth::Access;
@@ -10,7 +10,7 @@ use crate::model::rights::Need;
 
 #[derive(Default)]
 pub(super) struct Operation {
-    /// As the audit log has it.
+    /// The operation's name in the audit log.
     pub(super) name: &'static str,
     pub(super) key: Bytes,
     pub(super) end: Bytes,
@@ -36,7 +36,7 @@ impl Operation {
         }
     }
 
-    /// The compares of a transaction come first, and then both of its branches.
+    /// Flattens a request. A transaction yields its compares first, and then both of its branches.
     pub(super) fn all(op: &Op) -> Vec<Self> {
         let mut all = Vec::new();
         Self::collect(op, None, &mut all);
@@ -73,7 +73,7 @@ impl Operation {
         all.push(Self { branch, ..operation });
     }
 
-    /// The permissions that it takes, in the order in which etcd checks them.
+    /// The permissions that the operation requires, in the order in which etcd checks them.
     pub(super) fn needs(&self) -> Vec<Need> {
         if self.written.is_none() {
             return vec![self.need(Access::Read)];
@@ -90,7 +90,7 @@ impl Operation {
             [] => Interval::Key(key),
             [0] => Interval::From(key),
             _ if key < end => Interval::Between(key, end),
-            // A range that ends before it begins takes all keys between its two ends.
+            // A reversed range requires permission for all keys between its two ends.
             _ => Interval::Between(end, [&key[..], b"\0"].concat().into()),
         };
         Need::Keys(interval, access)

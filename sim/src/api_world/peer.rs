@@ -34,7 +34,7 @@ impl Peer {
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
     }
 
-    /// Who a client is that shows no token.
+    /// The client's identity when it sends no token.
     pub(super) fn identity(self) -> &'static str {
         self.certificate.unwrap_or_else(|| self.host())
     }

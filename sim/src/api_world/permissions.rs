@@ -27,7 +27,7 @@ impl State {
 }
 
 impl Request {
-    /// Whether the member looks at the caller. It rejects most invalid requests before that.
+    /// Whether the member identifies the caller. It rejects most invalid requests before that.
     pub(super) fn has_caller(&self) -> bool {
         match self {
             Self::Admin(admin::Request::LogIn(_)) => false,
@@ -38,7 +38,7 @@ impl Request {
         }
     }
 
-    /// Whether it is authorized before the state is read that its response shows.
+    /// Whether the request is authorized first, and may then be answered from a later state.
     pub(super) fn is_judged_early(&self) -> bool {
         matches!(
             self,
@@ -85,7 +85,7 @@ pub(super) struct Judgement {
     pub(super) permitted: Vec<State>,
 }
 
-/// A call, from the moment when it was sent.
+/// The context for deciding whether a call with this credential is permitted.
 #[derive(Clone, Copy)]
 pub(super) struct Asking<'a> {
     pub(super) ledger: &'a Ledger,
@@ -141,7 +141,7 @@ impl Judgement {
         if self.refusals.iter().any(|refusal| failure(*refusal) == error) {
             return true;
         }
-        // A lease counts with the keys that a delete in slices has not reached yet.
+        // A lease's permission check still includes keys that a sliced delete has not reached yet.
         let recent = ledger.states.iter().rev().take_while(|it| it.v3.revision() >= sent.watchable);
         ledger.since(sent).iter().any(|state| {
             recent.clone().filter(|it| it.index < state.index).any(|older| {

@@ -28,13 +28,15 @@ impl Schedule {
         SLACK
             + match self.compaction {
                 AutoCompaction::Off => 0,
-                // One period. Revisions are sampled, and the period's end is noticed, ten times in each.
+                // One retention period, plus a tenth each for sampling revisions and for noticing the
+                // period's end.
                 AutoCompaction::Periodic(retention) => nanos(retention) * 12 / 10,
                 AutoCompaction::Revision(_) => REVISION_INTERVAL,
             }
     }
 
-    /// Up to which revision the history was obsolete at this time, to a member that watched it from `start`.
+    /// The highest revision that may be compacted at `time` by a member that has tracked revisions
+    /// since `start`.
     fn obsolete(&self, ledger: &Ledger, start: u64, time: u64) -> i64 {
         match self.compaction {
             AutoCompaction::Periodic(retention) if time >= start + nanos(retention) => {
@@ -62,7 +64,7 @@ impl Schedule {
             format!("m0 has not compacted to revision {due} with {:?}", self.compaction)
         })?;
         let Some((expiration, path)) = ledger.newest().v2.next_expiry() else { return Ok(()) };
-        // The member looks with its next heartbeat.
+        // The member only checks for expired keys at its next heartbeat.
         let looked = ledger.now.saturating_sub(SYNC_INTERVAL + self.heartbeat_interval + SLACK / 5);
         Rule::KeyEnds.require(looked < self.since || expiration > clock(looked).wall, || {
             format!("m0 still has {path:?}")

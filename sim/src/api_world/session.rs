@@ -188,7 +188,8 @@ impl Session<'_> {
                 }
             }
         }
-        // A power cut may follow. It interrupts work in slices, and loses no entry that the models have read.
+        // A power cut may follow. It may interrupt sliced work, but must not lose an entry that the
+        // models have already read.
         self.run_until("apply its log", |session| session.world.checker.proposed.is_empty())
     }
 
@@ -271,7 +272,7 @@ impl Session<'_> {
         self.world.checker.check_idle()
     }
 
-    /// The process ends.
+    /// Abandons all open calls and checks the audit log, as the member's process is about to end.
     pub(super) fn end(&mut self) -> Verdict {
         let checker = &mut self.world.checker;
         Vec::from_iter(checker.calls.keys().copied())

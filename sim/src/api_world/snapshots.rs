@@ -15,7 +15,8 @@ use crate::faults::Knobs;
 use crate::restore::restore;
 use crate::restored::Restored;
 
-/// A snapshot lacks the v2 store if v2 authentication is enabled and the client is not its root.
+/// Checks a snapshot download. `has_v2` is false if v2 authentication is enabled and the client is not
+/// v2's root, in which case the snapshot must lack the v2 keys.
 pub(super) fn check(
     response: &Response,
     (ledger, sent): (&Ledger, Sent),
@@ -24,7 +25,7 @@ pub(super) fn check(
 ) -> Verdict {
     let parts = response.clone().messages::<SnapshotResponse>()?;
     if let Some(error) = response.error() {
-        // The permission of a download that waited to begin may be outdated.
+        // If users or roles change while a download waits to begin, it may fail as outdated.
         let is_outdated = parts.is_empty() && ledger.have_rules_changed(sent);
         return one_of(&Some(error), [is_outdated.then(|| owned(failure(Refusal::OldRevision)))]);
     }

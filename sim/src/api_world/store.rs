@@ -63,7 +63,7 @@ pub(super) struct Store {
     pub(super) compactions: Vec<i64>,
     /// The entry that granted each lease.
     pub(super) leases: BTreeMap<i64, Index>,
-    /// Of the next write.
+    /// The origin to record for the next write.
     pub(super) origin: Origin,
 }
 

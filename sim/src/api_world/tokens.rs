@@ -1,4 +1,4 @@
-//! The tokens that clients have got, and who the caller of a request may be.
+//! The auth tokens that clients have received, and which callers the member may derive from them.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::ledger::State;
 /// A canceled call may still reach the member for this long.
 const SLACK: u64 = SECOND / 4;
 
-/// What a call shows of its user.
+/// The credentials that a call carries.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Credential {
     /// A position in [`Tokens::issued`].
@@ -69,7 +69,8 @@ impl Tokens {
             forgotten: Index(0),
             logins: BTreeMap::new(),
         };
-        // They name an entry that is applied, and one that never will be.
+        // One forged token names a log index that gets applied, the other an index that is never
+        // reached.
         for text in ["forged.1", "forged.99999999"] {
             tokens.add(text.into(), String::new(), Proof::Forged, 0);
         }
@@ -81,7 +82,7 @@ impl Tokens {
         self.issued.push(Token { text, user, proof, valid_until, used_until: time });
     }
 
-    /// A client has received a token, which was checked.
+    /// Registers the token from a login response that has passed its check.
     pub(super) fn on_token(&mut self, text: String) {
         if let Some(Login { user, index, time, .. }) = self.logins.remove(&text) {
             self.add(text, user, Proof::Login(index), time);
@@ -90,7 +91,8 @@ impl Tokens {
         }
     }
 
-    /// A call is over. If the member has accepted its token, `accepted` is when it was sent.
+    /// Updates a simple token's expiry when a call ends. `accepted` is the call's send time, if the
+    /// member has accepted the token.
     pub(super) fn on_use(&mut self, credential: Credential, accepted: Option<u64>, now: u64) {
         let Some(token) = credential.token.filter(|_| !self.are_signed) else { return };
         let ttl = self.ttl;
@@ -98,11 +100,11 @@ impl Tokens {
         if !credential.is_expired {
             token.used_until = now;
         }
-        // The member restarts the time only after a sixteenth of it.
+        // The member only refreshes a token's TTL once a sixteenth of it has passed.
         token.valid_until = token.valid_until.max(accepted.map_or(0, |sent| sent + ttl / 16 * 15));
     }
 
-    /// Whether a token that no open call has is surely expired.
+    /// Whether a token has certainly expired, provided that no open call uses it.
     pub(super) fn is_expired(&self, token: usize, now: u64) -> bool {
         self.issued[token].used_until + self.ttl + SLACK < now
     }
@@ -117,7 +119,7 @@ impl Tokens {
         self.issued.iter().rposition(|token| token.user == user)
     }
 
-    /// Whom the member may take a caller for in a state. The call is open until `now` at most.
+    /// The possible results of identifying a credential in `state`, at some time up to `now`.
     pub(super) fn identify(
         &self,
         credential: Credential,
@@ -129,7 +131,8 @@ impl Tokens {
             |name: &str, revision| Ok(Caller::User { name: name.to_owned().into(), revision });
         let Some(token) = credential.token.map(|token| &self.issued[token]) else {
             let named = credential.certificate.map(|name| user(name, rights.revision()));
-            // Without authentication, only some requests are looked at for their certificate.
+            // While authentication is disabled, the member reads the certificate only for some
+            // requests.
             let is_unasked = named.is_none() || !rights.rules.enabled;
             return named.into_iter().chain(is_unasked.then_some(Ok(Caller::Nobody))).collect();
         };

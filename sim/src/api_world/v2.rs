@@ -1,4 +1,4 @@
-//! Requests to `/v2/keys` with drawn parameters, and their whole responses.
+//! Generates requests to `/v2/keys`, and checks every field of their responses.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -126,7 +126,7 @@ impl Request {
         request
     }
 
-    /// A valid watch that begins now, in the history, just before that, or in the future.
+    /// Draws a valid watch. Its wait index is absent, in the history, just too old, or in the future.
     pub(super) fn draw_watch(generator: &mut Generator, ledger: &Ledger) -> Self {
         let (model, index) = (&ledger.newest().v2, ledger.newest().v2.index());
         let mut request = Self::new("GET", &Self::draw(generator, model).path, "wait", "true");
@@ -156,7 +156,7 @@ impl Request {
         self.flag("wait") && !self.flag("quorum") && self.is_valid()
     }
 
-    /// Its kind, as the audit log has it.
+    /// The operation's name in the audit log.
     pub(super) fn operation(&self) -> &'static str {
         match self.method {
             "GET" => "get",
@@ -282,7 +282,8 @@ impl Request {
         })
     }
 
-    /// `stamp` is the time in a write's entry. For `states`, see [`super::v3::Oracle`].
+    /// Compares the response with the model. `stamp` is the timestamp in a write's log entry. For
+    /// `states`, see [`super::v3::Oracle`].
     pub(super) fn check(
         &self,
         response: &Response,
@@ -357,7 +358,7 @@ fn escaped(text: &str) -> String {
     out
 }
 
-/// The member has committed at least the entry `index`.
+/// Checks the response headers. `X-Raft-Index` must be at least `index`.
 pub(super) fn check_headers(response: &Response, ledger: &Ledger, index: u64) -> Verdict {
     let cluster = format!("{:x}", CLUSTER.0);
     one_of(

@@ -16,7 +16,7 @@ pub(super) struct V2Watch {
     path: Path,
     is_recursive: bool,
     is_stream: bool,
-    /// The first index that it may hear of as it happens. None until it is accepted.
+    /// The first index that the watch may receive as a live event. `None` until the watch is accepted.
     from: Option<u64>,
     /// The index of its one event, if that comes from the history.
     past: Option<u64>,
@@ -30,7 +30,7 @@ impl V2Watch {
         Self { request, path, is_recursive: recursive, is_stream, from, past, received: 0 }
     }
 
-    /// The first index that it asks for, if the member has this index when it arrives.
+    /// The watch's effective wait index, if the member is at `index` when the request arrives.
     fn first(&self, index: u64) -> u64 {
         self.request.text("waitIndex").parse().ok().filter(|it| *it > 0).unwrap_or(index + 1)
     }
@@ -68,7 +68,7 @@ impl V2Watch {
         !event.refresh && (key == watched || is_within || is_deleted)
     }
 
-    /// How often it hears of an event as that happens. etcd reports a watched key's own removal twice.
+    /// How many times the watch receives a live event. etcd reports a watched key's own removal twice.
     fn hears(&self, event: &Event, before: &Model) -> usize {
         let (key, watched) = (event.node.path.as_bytes(), self.path.as_bytes());
         let is_removal =
@@ -125,7 +125,7 @@ impl V2Watch {
         one_of(&Some((response.status, parse(&response.body)?)), [expected])
     }
 
-    /// The member is idle.
+    /// Checks that no event is outstanding. The member must be idle.
     pub(super) fn check_complete(&self, ledger: &Ledger) -> Verdict {
         let missed = self.due(ledger).map(|event| event.index);
         require(missed.is_none(), || format!("{:?} misses index {missed:?}", self.request))?;
@@ -140,12 +140,12 @@ impl V2Watch {
     }
 }
 
-/// The first index in the history of a member that is at this one.
+/// The oldest index in the event history of a member that is at `index`.
 fn oldest(ledger: &Ledger, index: u64) -> u64 {
     index.saturating_sub(ledger.v2_history) + 1
 }
 
-/// What a key adds to the path of a directory above it, with the slash.
+/// The part of `key` below `directory`, including the leading slash.
 fn below<'a>(key: &'a [u8], directory: &[u8]) -> Option<&'a [u8]> {
     let rest = if directory == b"/" { Some(key) } else { key.strip_prefix(directory) };
     rest.filter(|rest| rest.starts_with(b"/"))

@@ -74,7 +74,8 @@ impl Request {
         format!("/{}.{method}", if route.starts_with("quorra") { "quorra" } else { "etcdserverpb" })
     }
 
-    /// It goes through the gateway if there is a source for the choices of its JSON.
+    /// Encodes the request for gRPC, or for the gateway if `json` is given and a route exists. `json`
+    /// chooses among the valid JSON spellings.
     pub(super) fn call(&self, json: Option<&mut Chance>) -> Call {
         let (_, route, message) = self.route();
         let Some(chance) = json.filter(|_| !route.is_empty()) else {
@@ -84,7 +85,7 @@ impl Request {
         Call { media: "application/json", ..grpc(format!("/v3/{route}"), body) }
     }
 
-    /// What is wrong with it in any state.
+    /// Makes the checks that do not depend on the store's state.
     pub(super) fn validate(&self) -> Result<(), Failure> {
         match self {
             Self::Op(op) => validate(op),
@@ -173,7 +174,7 @@ pub(super) struct Oracle<'a> {
 }
 
 impl Oracle<'_> {
-    /// The request is valid.
+    /// Compares the response to a valid request with the model.
     pub(super) fn check(&self, request: &Request, response: &mut Response) -> Verdict {
         match request {
             Request::Op(op) => self.check_op(op, response),
@@ -221,7 +222,7 @@ impl Oracle<'_> {
         let messages = response.messages::<proto::RangeStreamResponse>()?.into_iter();
         let parts = Vec::from_iter(messages.map(|it| it.range_response.unwrap_or_default()));
         let received = (parts, response.failure()?);
-        // The stream is cut if users or roles change while it is sent.
+        // The member aborts the stream if users or roles change while it is sent.
         let old = owned(failure(Refusal::OldRevision));
         let is_outdated =
             received.1.as_ref() == Some(&old) && self.ledger.have_rules_changed(self.sent);

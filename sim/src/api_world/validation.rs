@@ -1,4 +1,4 @@
-//! What etcd rejects without a look at its store, in its order.
+//! The request checks that etcd makes without reading its store, in etcd's order.
 
 use bytes::Bytes;
 use quorra_core::store::v3::auth::Refusal;
@@ -7,7 +7,7 @@ use quorra_net::proto::{
     TxnRequest,
 };
 
-/// `--max-txn-ops`. Nested transactions reach it.
+/// `--max-txn-ops`, low enough for generated nested transactions to exceed it.
 pub(super) const TXN_OPS_MAX: usize = 8;
 
 /// A gRPC status code and its message.
@@ -101,7 +101,7 @@ impl<'a> Written<'a> {
         let mut all = Self::default();
         for op in ordered {
             match op {
-                // To this rule, a range without an end is empty.
+                // etcd's duplicate-key check treats an open-ended range as empty.
                 Op::DeleteRange(delete) if delete.range_end != "\0" => all.deletes.push(delete),
                 Op::Txn(txn) => {
                     let (success, failure) = (Self::of(&txn.success)?, Self::of(&txn.failure)?);

@@ -8,9 +8,9 @@ use super::response::one_of;
 use super::store::{Store, contains};
 use crate::check::{Verdict, Violation, require};
 
-/// `--max-request-bytes` and gRPC's overhead. A watch that asks for fragments gets no longer message.
+/// `--max-request-bytes` plus gRPC's overhead: the size limit for a watch that asks for fragments.
 const FRAGMENT_BYTES: usize = (64 + 512) << 10;
-/// A response has at most so many revisions.
+/// The maximum number of revisions in one response.
 const REVISIONS_MAX: usize = 1_000;
 
 pub(super) struct Watch {
@@ -18,7 +18,7 @@ pub(super) struct Watch {
     pub(super) sent: Sent,
     /// The first revision that was not delivered.
     pub(super) next: i64,
-    /// It began in the past, so a message may have several revisions.
+    /// The watch began at an existing revision, so one message may cover several revisions.
     pub(super) replays: bool,
     pub(super) is_compacted: bool,
     pub(super) notifications: u64,

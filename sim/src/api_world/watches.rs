@@ -19,14 +19,14 @@ use crate::check::{Rule, Verdict, Violation, require};
 /// The ID in a refusal, and in the response to a progress request.
 const NO_WATCH: i64 = -1;
 
-/// The member sends progress notifications to so many watches of a stream at a time, and then pauses.
+/// The size of a batch of progress notifications on one stream, and the member's pause after each.
 const NOTIFICATIONS: (u64, u64) = (1_000, SECOND / 10);
 
 /// A valid request for a watch has got its response.
 pub(super) struct Created {
     pub(super) request: WatchCreateRequest,
     pub(super) sent: Sent,
-    /// Empty if the watch has begun.
+    /// The cancel reason. Empty if the watch was created.
     pub(super) refusal: String,
 }
 
@@ -34,11 +34,13 @@ pub(super) struct Created {
 pub(super) struct WatchStream {
     /// `--watch-progress-notify-interval`
     interval: u64,
-    /// Those in flight. The first one is owed a response, and its ID depends on all responses before.
+    /// The requests in flight. The first is owed a response, whose watch ID depends on all earlier
+    /// ones.
     requests: VecDeque<(WatchRequestKind, Sent)>,
     next_id: i64,
     watches: BTreeMap<i64, Watch>,
-    /// Whom the member may have identified for the first watch. All watches are authorized again as that user.
+    /// The callers that the member may have identified for the first watch. All watches of the stream
+    /// are later reauthorized as that user.
     owners: Vec<Caller>,
     /// The member may drop progress requests, or answer several at once.
     progress_requests: VecDeque<Sent>,
@@ -168,7 +170,7 @@ impl WatchStream {
         let created =
             Created { request: request.clone(), sent, refusal: response.cancel_reason.clone() };
         if response.canceled {
-            // As in etcd, the next watch gets the ID.
+            // As in etcd, a refused watch does not use up its ID.
             self.next_id -= i64::from(id == self.next_id - 1);
             return Ok(Some(created));
         }
@@ -191,7 +193,7 @@ impl WatchStream {
         Ok(Some(created))
     }
 
-    /// What each of the possible owners is told about an open watch in a state.
+    /// Authorizes an open watch in `state`, once for each possible owner.
     fn authorize(&self, watch: &Watch, state: &State) -> Vec<Result<(), Refusal>> {
         let needs = Operation::read("watch", &watch.request.key, &watch.request.range_end).needs();
         let judge = |owner: &Caller| {
@@ -208,7 +210,7 @@ impl WatchStream {
         !state.admin.rights.rules.enabled || self.authorize(watch, state).contains(&Ok(()))
     }
 
-    /// The member cancels a watch whose user may no longer read its keys.
+    /// Checks the cancellation of a watch whose user may no longer read its keys.
     fn on_revoked(&mut self, response: &WatchResponse, ledger: &Ledger) -> Verdict {
         let watch = self.watches.remove(&response.watch_id).ok_or_else(|| unexpected(response))?;
         let header = ledger.header_since(watch.sent, response.header.as_ref());
@@ -221,7 +223,7 @@ impl WatchStream {
         one_of(response, allowed)
     }
 
-    /// Events, progress, or a compaction.
+    /// Checks a message that reports events, progress or a compaction.
     fn on_news(&mut self, response: &WatchResponse, ledger: &Ledger) -> Verdict {
         if response.watch_id == NO_WATCH {
             let sent = self.progress_requests.pop_front().ok_or_else(|| unexpected(response))?;
@@ -262,7 +264,8 @@ impl WatchStream {
         watch.on_progress(response, watch.sent, ledger)
     }
 
-    /// The member is idle, and the stream's last request, sent while it was idle too, asked for progress.
+    /// Checks that nothing is left to deliver. The member must be idle, and the stream's last request
+    /// must be a progress request that was also sent while it was idle.
     pub(super) fn check_complete(&self, ledger: &Ledger) -> Verdict {
         one_of(&None, [self.requests.front().map(|(request, _)| request)])?;
         let store = &ledger.newest().v3;
@@ -272,7 +275,8 @@ impl WatchStream {
                 format!("watch {id} stays open without permission")
             })?;
             watch.check_delivered(ledger, store.revision())?;
-            // An interval with an event is skipped, and each may be 10 % longer.
+            // The member skips the notification after an interval with an event, and each interval may
+            // be 10 % longer.
             let silent_since =
                 watch.last_message.max(ledger.first_time_of(watch.request.start_revision));
             let is_late = ledger.now - silent_since > round * 5 / 2;

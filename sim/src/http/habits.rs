@@ -1,15 +1,15 @@
-//! How a client uses the freedom that HTTP/2 leaves to it.
+//! Variations in client behavior that HTTP/2 and gRPC allow.
 
 use crate::chance::Chance;
 
-/// See the module.
+/// The protocol choices of one simulated client.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Habits {
-    /// How much a member may send on a stream at first.
+    /// The initial flow-control window that the client grants each stream.
     pub(crate) granted: u32,
-    /// It opens a window only when nothing is left of it.
+    /// The client refills a window only when it is exhausted, instead of half empty.
     pub(crate) is_stingy: bool,
-    /// It opens the windows of streams by a larger initial size.
+    /// The client opens stream windows by raising `SETTINGS_INITIAL_WINDOW_SIZE`.
     pub(crate) uses_settings: bool,
     /// It pads DATA frames, and sends header blocks in two frames.
     pub(crate) pads: bool,
@@ -40,7 +40,7 @@ impl Habits {
         Self { granted: 1 << 20, ..Self::default() }
     }
 
-    /// It takes only the first 1,000 bytes of each response.
+    /// A client that accepts only the first 1,000 bytes of each response until it opens its windows.
     pub(crate) fn withholding() -> Self {
         Self { granted: 1_000, withholds: true, ..Self::default() }
     }

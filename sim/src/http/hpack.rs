@@ -6,7 +6,7 @@ use bytes::{BufMut, BytesMut};
 
 /// The index of the newest entry of the dynamic table.
 const FIRST_DYNAMIC_INDEX: usize = 62;
-/// What an entry counts beside its name and value.
+/// The bytes that a table entry counts in addition to its name and value (RFC 7541, 4.1).
 const ENTRY_OVERHEAD: usize = 32;
 const DEFAULT_TABLE_BYTES: usize = 4_096;
 const STATIC_FIELDS: [(usize, &str, &str); 3] =
@@ -17,10 +17,10 @@ const STATIC_NAMES: [(usize, &str); 3] = [(1, ":authority"), (4, ":path"), (31, 
 #[derive(Debug)]
 pub(super) struct Encoder {
     table_bytes: usize,
-    /// The server has been told that size.
+    /// The server knows `table_bytes`, so no dynamic table size update is due.
     is_announced: bool,
     uses_huffman: bool,
-    /// The newest first.
+    /// The dynamic table, newest entry first.
     table: VecDeque<(String, String)>,
 }
 
@@ -51,7 +51,7 @@ impl Encoder {
         }
         let named = dynamic().find(|(_, it)| it.0 == name).map(|it| it.0);
         let named = named.or_else(|| STATIC_NAMES.iter().find(|it| it.1 == name).map(|it| it.0));
-        // Credentials are never indexed, and one more field is not, so that all three forms occur.
+        // Use all three literal forms: never indexed, without indexing, and with incremental indexing.
         let (pattern, bits) = match name {
             "authorization" => (0x10, 4),
             "te" => (0, 4),
@@ -81,7 +81,7 @@ impl Encoder {
     }
 }
 
-/// A number with a prefix of so many bits, behind the bits of `pattern`.
+/// Encodes an integer with a prefix of `bits` bits (RFC 7541, 5.1). `pattern` supplies the high bits.
 fn put_integer(out: &mut BytesMut, pattern: u8, bits: u32, number: usize) {
     let full = (1 << bits) - 1;
     out.put_u8(pattern | number.min(full) as u8);

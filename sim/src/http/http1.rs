@@ -1,4 +1,4 @@
-//! HTTP/1.1 from the client's side: calls in a pipeline, answers in their order.
+//! The client side of HTTP/1.1, with pipelining: responses arrive in request order.
 
 use std::collections::VecDeque;
 
@@ -26,7 +26,7 @@ pub(crate) struct Talk {
     pub(super) output: BytesMut,
     input: BytesMut,
     state: Expecting,
-    /// What is not answered, and whether its answer has a body.
+    /// The calls without a complete response, oldest first.
     open: VecDeque<Token>,
     /// Request bodies are sent in chunks of this length, after `Expect: 100-continue`.
     chunk_bytes: Option<usize>,
@@ -74,7 +74,7 @@ impl Talk {
         self.open.front().copied().ok_or_else(text)
     }
 
-    /// Takes the next part out of the input; false if it is not there yet.
+    /// Parses the next part of the input. Returns false if more bytes are needed.
     fn step(&mut self, heard: &mut Vec<Heard>) -> Result<bool, Violation> {
         match self.state {
             Expecting::Head => {
@@ -149,7 +149,7 @@ impl Talk {
         Some(line)
     }
 
-    /// The first line of a head and its fields, once all is there.
+    /// Takes the status line and the header fields, once they have arrived completely.
     fn fields(&mut self) -> Result<Option<(Bytes, Fields)>, Violation> {
         let Some(end) = self.input.windows(4).position(|four| four == b"\r\n\r\n") else {
             return Ok(None);

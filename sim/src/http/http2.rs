@@ -1,7 +1,7 @@
-//! HTTP/2 from the client's side, as far as gRPC needs it (RFC 9113).
+//! The client side of HTTP/2, as far as gRPC needs it (RFC 9113).
 //!
-//! Bodies are cut into frames that fit the member's windows;
-//! answers come as frames in any mixture of streams. What a member must not send is a violation.
+//! Request bodies are split into frames that fit the member's flow-control windows. Response frames of
+//! different streams may interleave. A protocol error by the member is a violation.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -35,17 +35,17 @@ const PADDED: u8 = 8;
 const INITIAL_WINDOW_SIZE: u16 = 4;
 const PING_DATA: &[u8; 8] = b"simulate";
 
-/// A call that is not over.
+/// An open stream, which carries one call.
 #[derive(Debug)]
 struct Stream {
     token: Token,
     path: String,
     unsent: BytesMut,
-    /// More messages may follow.
+    /// More request messages may follow, so `END_STREAM` is not sent.
     stays_open: bool,
     window: i64,
     answered: bool,
-    /// How much the member may still send.
+    /// The receive window: how many bytes the member may still send.
     credit: i64,
 }
 
@@ -53,7 +53,7 @@ struct Stream {
 #[derive(Debug)]
 pub(crate) struct Talk {
     pub(super) output: BytesMut,
-    /// What it has reached since this was last taken.
+    /// The coverage recorded since it was last collected.
     pub(super) coverage: Coverage,
     habits: Habits,
     /// SETTINGS and PING frames that the member has not acknowledged.
@@ -68,9 +68,9 @@ pub(crate) struct Talk {
     window: i64,
     first_window: i64,
     credit: i64,
-    /// How much each stream's member may send at first.
+    /// The initial receive window of each stream.
     granted: i64,
-    /// A head whose end has not come.
+    /// A header block that awaits CONTINUATION frames: its stream, its flags, and the bytes so far.
     block: Option<(u32, u8, BytesMut)>,
 }
 
@@ -179,7 +179,7 @@ impl Talk {
         self.widen(1 << 20);
     }
 
-    /// Opens the windows of all streams by a larger initial size.
+    /// Opens the windows of all streams by raising `SETTINGS_INITIAL_WINDOW_SIZE`.
     fn widen(&mut self, more: i64) {
         self.granted += more;
         self.streams.values_mut().for_each(|stream| stream.credit += more);
@@ -187,7 +187,7 @@ impl Talk {
         self.unacknowledged += 1;
     }
 
-    /// Sends of the bodies what the windows allow.
+    /// Sends as much of the request bodies as the flow-control windows allow.
     pub(crate) fn pump(&mut self) {
         for _ in 0..self.waiting.len() {
             let Some(id) = self.waiting.pop_front() else { return };

@@ -9,16 +9,16 @@ use crate::check::Violation;
 use crate::coverage::{Coverage, Item};
 use crate::wires::{Read, WireId, Wires, Written};
 
-/// See the module.
+/// The protocol state of a client connection.
 #[derive(Debug)]
 pub(crate) enum Talk {
     Http1(http1::Talk),
     Http2(Box<http2::Talk>),
 }
 
-/// What has come of writing and reading once.
+/// The result of one write and one read.
 pub(crate) enum Exchanged {
-    /// There may be more to read.
+    /// Bytes arrived, and yielded these response parts. There may be more to read.
     Heard(Vec<Heard>),
     Nothing,
     /// The connection has ended.
@@ -30,7 +30,7 @@ impl Talk {
         Self::Http2(Box::new(http2::Talk::new(habits)))
     }
 
-    /// Writes what there is to say, and reads.
+    /// Writes pending output, and reads once.
     ///
     /// # Errors
     /// As [`Self::hear`].
@@ -55,7 +55,7 @@ impl Talk {
         }
     }
 
-    /// As [`Self::hear`], and counts the requests and errors so far.
+    /// Like [`Self::hear`], and also records the requests and errors so far in `coverage`.
     pub(crate) fn hear_counting(
         &mut self,
         bytes: &[u8],
@@ -77,7 +77,7 @@ impl Talk {
         }
     }
 
-    /// What is to be sent.
+    /// The bytes that wait to be sent.
     pub(crate) fn output(&mut self) -> &mut BytesMut {
         match self {
             Self::Http1(talk) => &mut talk.output,
@@ -85,10 +85,10 @@ impl Talk {
         }
     }
 
-    /// These bytes came.
+    /// Parses received bytes into response parts.
     ///
     /// # Errors
-    /// When a member must not have said so.
+    /// If the member violates the protocol.
     pub(crate) fn hear(&mut self, bytes: &[u8]) -> Result<Vec<Heard>, Violation> {
         let mut heard = Vec::new();
         match self {
@@ -98,7 +98,7 @@ impl Talk {
         Ok(heard)
     }
 
-    /// The answer is not wanted any more. False if only leaving says so.
+    /// Cancels a call. Returns false for HTTP/1.1, where only closing the connection can do that.
     pub(crate) fn cancel(&mut self, token: Token) -> bool {
         match self {
             Self::Http1(_) => false,

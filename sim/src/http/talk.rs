@@ -1,37 +1,36 @@
-//! What a client and a member say to each other, whatever the protocol: calls, and answers that
-//! come in parts.
+//! Requests and response parts, independent of the HTTP version.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// Names a call on one connection, in the order of their asking.
+/// Identifies a call on one connection. Later calls have higher tokens.
 pub(crate) type Token = u64;
 
-/// A request, as far as protocols are concerned.
+/// An HTTP request.
 #[derive(Clone, Debug)]
 pub(crate) struct Call {
     pub(crate) method: &'static str,
     pub(crate) target: String,
     pub(crate) media: &'static str,
-    /// Who asks, as the field `Authorization` says it.
+    /// The value of the `Authorization` header.
     pub(crate) authorization: Option<String>,
     pub(crate) body: Bytes,
 }
 
-/// Fields of a head or of trailers, names in lower case.
+/// Header or trailer fields, with lowercase names.
 pub(crate) type Fields = Vec<(String, Bytes)>;
 
-/// A part of an answer.
+/// A part of a response.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Heard {
-    /// An answer begins.
+    /// The status and the header fields.
     Head(Token, u16, Fields),
-    /// A part of its body.
+    /// A part of the body.
     Body(Token, Bytes),
-    /// It is whole.
+    /// The response is complete, with these trailers.
     End(Token, Fields),
-    /// It will never be.
+    /// The member has reset the stream.
     Cancelled(Token),
-    /// The member takes no more calls on this connection.
+    /// The member has sent GOAWAY, and accepts no more calls on this connection.
     Last,
 }
 
@@ -53,7 +52,7 @@ pub(crate) fn with_prefix(message: &[u8]) -> Bytes {
     body.freeze()
 }
 
-/// The same, compressed with gzip.
+/// A gzip-compressed gRPC message with its prefix.
 pub(crate) fn compressed(message: &[u8]) -> Bytes {
     let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     let packed = std::io::Write::write_all(&mut encoder, message).and_then(|()| encoder.finish());

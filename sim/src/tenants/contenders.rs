@@ -1,5 +1,7 @@
-//! Contenders for one lock and one election. They hold on for a while, write as holders, and give
-//! back or just go; meanwhile their leases run out, or are revoked by somebody else.
+//! Tenants that contend for one lock and one election.
+//!
+//! A winner writes for a while, and then releases its key or abandons it. Meanwhile leases expire, or
+//! another tenant revokes them.
 
 use quorra_core::replica::Request;
 use quorra_core::store::command::Body;
@@ -11,22 +13,22 @@ use crate::model::contest::Contender;
 
 const LOCK: &str = "lock";
 const ELECTION: &str = "election";
-/// Above those of other clients.
+/// Contenders' lease IDs start above those that other clients use.
 const FIRST_LEASE: i64 = 0x100;
 
-/// What a contender believes.
+/// A contender's view of its own state, which may be outdated.
 #[derive(Clone, Copy, Debug, Default)]
 enum Stage {
     #[default]
     Idle,
     Leased(i64),
-    /// He has asked, and does not know what came of it.
+    /// The contender has called `Lock` or `Campaign` with this lease, and does not know the outcome.
     InDoubt(i64),
-    /// With the revision that he was told.
+    /// The contender has won, and was given this revision.
     Holding(Contender, i64),
 }
 
-/// See the module.
+/// The state of all tenants in a world with contenders.
 #[derive(Debug)]
 pub(crate) struct Contenders {
     chance: Chance,
@@ -67,7 +69,8 @@ impl Contenders {
             (Stage::InDoubt(lease), _, 0..70) => (Stage::Idle, revoke(lease)),
             (Stage::Holding(holder, _), LOCK, 0..55) => (stage, Ask::Fenced(holder)),
             (Stage::Holding(holder, revision), _, 0..55) => {
-                // A long history makes a snapshot that takes many turns, between which the store changes.
+                // Large values make a snapshot download span many turns, between which the store
+                // changes.
                 let value = self.chance.bits().to_string().repeat(self.chance.pick(&[1, 400]));
                 (stage, Ask::Proclaim(holder, revision, value.into()))
             }

@@ -1,8 +1,8 @@
-//! Tenants: clients of v3's services `Auth`, `Lock`, `Election` and `Snapshot`, whose next call
-//! depends on their last answer.
+//! Tenants: stateful clients of v3's `Auth`, `Lock`, `Election` and `Snapshot` calls, whose next
+//! request depends on their last response.
 //!
-//! A tenth of the host worlds has [`users`] and another tenth [`contenders`]; in both somebody takes
-//! snapshots. Here is what they ask and can be told; `check::services` judges it.
+//! A tenth of the host worlds has [`users`] and another tenth [`contenders`]; both also download
+//! snapshots. This module defines their requests and responses, and `check::services` checks them.
 
 mod contenders;
 mod users;
@@ -21,14 +21,14 @@ use crate::faults::{Fault, Part, Swarm};
 use crate::model::contest::Contender;
 use crate::restored::Restored;
 
-/// What a tenant calls.
+/// A tenant's request.
 #[derive(Clone, Debug)]
 pub(crate) enum Ask {
-    /// Something about keys or a lease.
+    /// A KV or lease request.
     Store(Request),
     /// The keys of a lease.
     LeaseKeys(LeaseId),
-    /// What happens there from now on.
+    /// A watch of these keys, from the current revision on.
     Watch(Interval),
     /// A change of users or roles, with the password that it sets, if any.
     Change(Change, String),
@@ -38,32 +38,33 @@ pub(crate) enum Ask {
     },
     Snapshot,
     Lock(Contender),
-    /// A write on the condition that his key is still there.
+    /// A write that only succeeds if the contender's lock key still exists.
     Fenced(Contender),
     Unlock(Contender),
     Campaign(Contender),
-    /// With the revision that he was elected with, and a new value.
+    /// Holds the revision of the contender's leader key, and the new value.
     Proclaim(Contender, i64, Bytes),
     Resign(Contender, i64),
     Leader(&'static str),
     Observe(&'static str),
 }
 
-/// An answer, or one message of a stream. Timeouts and their like tell nothing, and are none.
+/// A response, or one message of a stream. Timeouts and similar errors leave the outcome unknown, and
+/// are not represented.
 #[derive(Debug)]
 pub(crate) enum Told {
-    /// It succeeded; of a watch, that it has begun.
+    /// The request succeeded, or the watch was created.
     Done,
-    /// It succeeded, as of this revision. Of a watch: events up to there. Of a campaign: the revision
-    /// of the leader's key.
+    /// The request succeeded at this revision. For a watch, it is that of the last event; for a
+    /// campaign, that of the leader key.
     At(i64),
     Answer(Answer),
-    /// None if there is no such lease.
+    /// The keys attached to a lease, or `None` if it does not exist.
     Keys(Option<Vec<Bytes>>),
     Token(String),
-    /// Who leads, as of this revision.
+    /// The response's revision, and the election's leader key.
     Leader(i64, Record),
-    /// The contender's key has gone; or nobody leads.
+    /// The contender's key no longer exists, or the election has no leader.
     Gone,
     Restored(Box<Restored>),
     Refused(Error),
@@ -87,14 +88,14 @@ pub(crate) enum Tenants {
 impl Tenants {
     pub(crate) const COUNT: usize = 8;
 
-    /// Those of a seed that ends in 1 or 5. They take the place of most other clients, and get time
-    /// to settle in.
+    /// Creates the tenants for a seed that ends in 1 or 5. They replace most other clients, and the
+    /// fault phase is extended to leave time for their setup.
     pub(crate) fn of(seed: u64, swarm: &mut Swarm) -> Option<Self> {
         let chance = Chance::new(seed ^ 0x7465_6e61_6e74_7321);
         let tenants = match seed % 10 {
             _ if !swarm.has(Part::Tenants) => return None,
             1 => {
-                // The operator speaks v2, which changes no members while v3's users count.
+                // The operator uses v2, which cannot change the membership while v3 auth is enabled.
                 swarm.faults.remove(&Fault::Membership);
                 swarm.spares = 0;
                 Self::Users(users::Users::new(chance))
@@ -103,19 +104,19 @@ impl Tenants {
             _ => return None,
         };
         swarm.clients = 1;
-        // Freeing space would take a token, and would delete the locks.
+        // The client that frees space has no auth token, and would delete the lock keys.
         swarm.knobs.quota_bytes = None;
         swarm.think_max = swarm.think_max.max(Duration::from_millis(40));
         swarm.trouble += Duration::from_secs(3);
         Some(tenants)
     }
 
-    /// Whether members are to sign tokens, instead of remembering them.
+    /// Whether members issue JWTs instead of simple tokens.
     pub(crate) fn have_signed_tokens(&self) -> bool {
         matches!(self, Self::Users(users) if users.have_signed_tokens)
     }
 
-    /// A tenant's next call and the token that he shows with it; none if he waits a little more.
+    /// A tenant's next request and its auth token, or `None` if the tenant pauses.
     pub(crate) fn ask(&mut self, tenant: usize) -> Option<(Ask, Option<String>)> {
         match self {
             Self::Users(users) => users.ask(tenant),
@@ -123,7 +124,7 @@ impl Tenants {
         }
     }
 
-    /// He is told something.
+    /// Updates a tenant's state with a response.
     pub(crate) fn hear(&mut self, tenant: usize, ask: &Ask, told: &Told) {
         match self {
             Self::Users(users) => users.hear(tenant, ask, told),

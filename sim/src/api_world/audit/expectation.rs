@@ -28,7 +28,7 @@ use crate::http::talk::Token;
 
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 const KEY_BYTES_MAX: usize = 1_024;
-/// The outcomes of a read whose response the client has not seen, and those of such a write.
+/// The possible outcomes of a read whose response the client has not seen. `OF_WRITES` is for writes.
 const OF_READS: &[&str] = &["canceled", "ok", "failed", "denied", "throttled"];
 const OF_WRITES: &[&str] = &["unknown", "ok", "failed", "denied"];
 const ALL: &[&str] = &["canceled", "unknown", "ok", "failed", "denied", "throttled"];
@@ -63,7 +63,8 @@ impl Audit {
         }
     }
 
-    /// A call has ended, and its response is right. If the member has accepted its token, it `is_identified`.
+    /// Expects the record of a call whose response has passed its check. `is_identified` means that the
+    /// member has accepted the call's token.
     pub(in crate::api_world) fn on_response(
         &mut self,
         token: Token,
@@ -99,7 +100,7 @@ impl Audit {
         Ok(())
     }
 
-    /// The response of a stream has begun. If it is an error of v2, it has ended.
+    /// Expects the record of a stream whose response has begun, or of a v2 watch that has failed.
     pub(in crate::api_world) fn on_stream(&mut self, token: Token, call: &Call, ledger: &Ledger) {
         let Some((method, level)) = method(&call.request) else { return };
         let times = (call.sent.time, ledger.now);
@@ -170,7 +171,8 @@ impl Audit {
         self.require((token, peer), WATCH.into(), (sent.time, asking.ledger.now), draft);
     }
 
-    /// The client has left. A write that was applied must not pass for canceled.
+    /// Expects the records of a call that the client has abandoned. An applied write must not be
+    /// recorded as canceled.
     pub(in crate::api_world) fn on_abandoned(
         &mut self,
         token: Token,
@@ -236,7 +238,7 @@ fn anonymous(peer: Peer) -> [Value; 3] {
     [peer.identity().into(), source.into(), Value::Null]
 }
 
-/// A token that is no longer valid may still name its user.
+/// The identities that a record may show. A token that is no longer valid may still name its user.
 fn clients(peer: Peer, asking: Asking<'_>, is_identified: bool) -> Vec<[Value; 3]> {
     let user = asking.tokens.user(asking.credential);
     let named = user.map(|user| [user.into(), "user".into(), Value::Null]);

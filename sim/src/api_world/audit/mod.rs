@@ -1,6 +1,7 @@
-//! Compares the audit log with the calls: each has one record with the right fields, and there is no other.
+//! Compares the audit log with the calls: each has one record with the right fields, and there is no
+//! other.
 //!
-//! Records are compared as whole values, so one that has a value or a password does not fit.
+//! Records are compared in full, so one that leaks a value or a password fails the check.
 
 mod expectation;
 mod matching;
@@ -50,7 +51,7 @@ enum Content {
         /// All other fields, as JSON. There is a second text where the member has a choice.
         fields: Vec<String>,
     },
-    /// Only that it has one of these outcomes, for example because the client has not seen the response.
+    /// Only the outcome is checked, for example because the client has not seen the response.
     Outcome(&'static [&'static str]),
 }
 
@@ -62,7 +63,8 @@ struct Record {
     fields: String,
 }
 
-/// It keeps what it refuses too, so no record is unknown. `check::audit` counts the gaps.
+/// An audit queue that periodically reports that it is full. It keeps the refused records too, so that
+/// all can be compared. `check::audit` counts the gaps.
 #[derive(Clone, Default)]
 struct Queue(Rc<RefCell<Offered>>);
 
@@ -106,7 +108,8 @@ impl Audit {
         about_key.map(|it| it["outcome"].clone()).collect()
     }
 
-    /// The process has ended, and no call is open. `marks` are its records other than requests and gaps.
+    /// Checks the log of a process that has ended, with no call open. `marks` lists the expected events
+    /// other than requests and gaps.
     pub(super) fn check(&mut self, ledger: &Ledger, marks: &[&str]) -> Verdict {
         let (lines, mut expected) = (self.queue.0.take().lines, std::mem::take(&mut self.expected));
         let (mut records, mut found) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
@@ -150,7 +153,7 @@ fn canonical(mut fields: Value) -> String {
     fields.to_string()
 }
 
-/// `records` are in the order of their times.
+/// Matches the calls and records of one address and method. `records` must be sorted by time.
 fn check_group(
     key: &(String, String),
     expected: &[Expected],

@@ -24,7 +24,7 @@ pub(super) enum Trial {
 }
 
 impl Trial {
-    /// Most runs have none.
+    /// Draws the trial of a run. Two thirds of the runs have none.
     pub(super) fn draw(chance: &mut Chance) -> Option<Self> {
         [Self::Stalls, Self::Timeouts, Self::Uploads].get(chance.index(9)).copied()
     }

@@ -90,7 +90,7 @@ fn compact(clients: &mut Clients<'_>) -> Verdict {
     clients.require_success(&v3::Request::Compact(request).call(None))
 }
 
-/// The compacted history must be freed soon after this time.
+/// Requires the member to free the compacted history within `time` plus two seconds.
 fn await_compaction(clients: &mut Clients<'_>, time: u64) -> Verdict {
     let is_done = |it: &Clients<'_>| !it.server.replica().state().v3().is_compacting();
     Rule::Bounded.require(clients.wait_until(time + 2 * SECOND, is_done)?, || {

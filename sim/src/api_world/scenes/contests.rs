@@ -1,4 +1,4 @@
-//! A scene with one lock or election, in which contenders also come twice, or without a lease.
+//! A scene with one lock or election, in which contenders also enter twice, or without a lease.
 //!
 //! It takes one step at a time. After each, the keys and the calls that still wait must be the expected ones.
 
@@ -15,7 +15,7 @@ use crate::api_world::{MILLISECOND, v3};
 use crate::check::{Rule, Under, Verdict, Violation, require};
 use crate::http::talk::{Token, with_prefix};
 
-/// No generated key lies below it.
+/// The name of the lock and the election. No generated key has this prefix.
 const NAME: &str = "\u{7f}";
 const LEASES: [i64; 4] = [801, 802, 803, -804];
 
@@ -101,7 +101,8 @@ impl Session<'_> {
         self.finished(token).ok_or_else(missing)?.1.response.clone().unary()
     }
 
-    /// Without a lease, the member grants one. A key that exists keeps its place.
+    /// Calls `Lock` or `Campaign`. If `given` is 0, the member grants a lease. An existing key keeps
+    /// its place in the queue.
     fn enter(&mut self, contest: &mut Contest, given: i64) -> Verdict {
         let before = self.world.checker.ledger.newest().v3.leases.clone();
         let (is_campaign, name) = (self.world.chance.per_mille(500), NAME.into());
@@ -127,8 +128,8 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// A contender that gives up deletes its key, unless another call has written that since.
-    /// It also revokes a lease that was granted for it.
+    /// Cancels a waiting call. The member must delete its key, unless another call has written it
+    /// since, and must revoke a lease that it granted for the call.
     fn leave(&mut self, contest: &mut Contest) -> Verdict {
         let contender = contest.waiting.remove(self.world.chance.index(contest.waiting.len()));
         let is_unchanged = self.queue().contains(&contender.entered);

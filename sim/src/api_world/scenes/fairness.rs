@@ -11,14 +11,14 @@ use crate::check::{Rule, Verdict};
 use crate::http::habits::Habits;
 use crate::http::protocol::Talk;
 
-/// So many large responses of one class are in progress on a connection.
+/// The most large responses of one class that may be in progress on a connection.
 const LARGE_RESPONSES_MAX: usize = 1_024;
-/// So many of them are sent side by side.
+/// The most large responses that may be sent concurrently.
 const LARGE_SENT_MAX: usize = 64;
-/// So many passwords wait for their check.
+/// The most logins that may wait for their password check.
 const LOGINS_MAX: usize = 256;
 
-/// Each has limits of its own on an HTTP/2 connection.
+/// A request class. Each has its own limits on an HTTP/2 connection.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Class {
     List,
@@ -82,7 +82,7 @@ impl Session<'_> {
 
         self.call_beside(full, grpc)?;
         self.call_beside(full, json)?;
-        // Some make room by leaving, and the others by being read.
+        // Free most slots by canceling their calls, and the rest by reading the responses.
         let kept = self.world.chance.pick(&[4, 4, LARGE_SENT_MAX + 3]);
         unread[..unread.len() - kept].iter().for_each(|token| self.cancel_call(*token));
         if let Talk::Http2(talk) = &mut self.server.connections[grpc.connection].talk {
@@ -127,7 +127,8 @@ impl Session<'_> {
         self.await_calls(&tokens, "answer small calls beside unread responses")
     }
 
-    /// One connection guesses passwords. Logins on another, of that user too, take turns with it.
+    /// One connection guesses passwords. Logins on other connections, even for the same user, must not
+    /// queue behind all the guesses.
     pub(super) fn guess_passwords(&mut self) -> Verdict {
         if !self.is_enabled() {
             return Ok(());

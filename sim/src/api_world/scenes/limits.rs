@@ -1,4 +1,4 @@
-//! Scenes with the limits of clients: whom they delay, for how long, and what they let pass.
+//! Scenes with per-client limits: which requests they delay, for how long, and which are exempt.
 
 use quorra_net::proto::admin::{LimitDeleteRequest, LimitSetRequest, LimitsResponse};
 use quorra_net::proto::{
@@ -17,7 +17,8 @@ use crate::describe::Time;
 use crate::http::habits::Habits;
 use crate::http::talk::Token;
 
-/// An idle client may use this much of its rate at once. Each limit is set so that a request takes as long.
+/// The burst allowance of an idle client, as time at its rate. Rates are chosen so that one request of
+/// a flood costs exactly this much.
 const BURST: u64 = 100 * MILLISECOND;
 /// A request that has waited this long is refused.
 const DELAY_MAX: u64 = 5 * SECOND;
@@ -46,7 +47,7 @@ struct Limited {
 impl Session<'_> {
     /// Limits root if authentication is enabled, and else the first address.
     fn set_limit(&mut self, [requests, bytes, watches]: [u64; 3]) -> Result<Limited, Violation> {
-        // The member forgets what the client has used under an earlier limit.
+        // Wait until the member has forgotten what the client used under an earlier limit.
         self.wait(SECOND)?;
         let client = self.log_in("root")?;
         let identity = if self.is_enabled() { "root" } else { Peer::ADDRESSES[0] };
@@ -150,7 +151,7 @@ impl Session<'_> {
         self.send_v3_as(Client { connection, ..client }, request)
     }
 
-    /// The calls that no limit applies to, and one of another client.
+    /// Checks that the limit delays neither exempt calls nor another client's call.
     fn call_exempt(&mut self, client: Client) -> Verdict {
         let (start, mut tokens) = (self.now(), Vec::new());
         for request in [
@@ -183,7 +184,8 @@ impl Session<'_> {
         })
     }
 
-    /// The calls were sent from `start` on, and each takes `cost` under the limit.
+    /// Checks when each call ended, given that they were sent from `start` on and each costs `cost`
+    /// nanoseconds under the limit.
     fn check_pace(&self, tokens: &[Token], start: u64, cost: u64) -> Verdict {
         let mut ends =
             Vec::from_iter(tokens.iter().filter_map(|it| Some((self.finished(*it)?, it))));
@@ -206,7 +208,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// How many requests the limit has delayed, and refused.
+    /// Checks the reported numbers of requests that the limit has delayed and refused.
     fn check_counts(&mut self, limited: &Limited, expected: (usize, usize)) -> Verdict {
         let token = self.send_v3_as(limited.client, v3::Request::Admin(admin::Request::ListLimits));
         self.settle()?;
@@ -244,7 +246,7 @@ impl Session<'_> {
         self.check_counts(&limited, (tokens.len() + 2, tokens.len() - 11))
     }
 
-    /// Two calls that wait for the limit end when their own time is up.
+    /// Checks that two calls that the limit delays still end at their `grpc-timeout`.
     fn miss_deadlines(&mut self, client: Client) -> Verdict {
         let timeouts =
             [("300m", 300 * MILLISECOND), ("250000u", 250 * MILLISECOND), ("1S", SECOND)];
@@ -264,7 +266,8 @@ impl Session<'_> {
         })
     }
 
-    /// Opens and cancels watches of both APIs. One is refused exactly if the client has enough.
+    /// Opens and cancels watches of both APIs. One must be refused if and only if the client is at its
+    /// limit.
     pub(super) fn limit_watches(&mut self) -> Verdict {
         self.cancel_watches()?;
         let most = self.world.chance.between(1, 4);

@@ -29,7 +29,8 @@ use crate::http::protocol::Talk;
 use crate::http::talk::Token;
 use crate::world::World;
 
-/// Its name, how often in 1,000 it is drawn, and whether authentication may stay enabled.
+/// A scene's name, its probability per mille, whether authentication may stay enabled, and its
+/// function.
 type Scene<'a> = (&'static str, u64, bool, fn(&mut Session<'a>) -> Verdict);
 
 impl<'a> Session<'a> {
@@ -77,7 +78,7 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// A call of this scene, and when it has ended.
+    /// The end time and the record of a call of this scene, if it has ended.
     fn finished(&self, token: Token) -> Option<&(u64, Call)> {
         self.world.checker.finished.as_ref()?.get(&token)
     }

@@ -1,4 +1,4 @@
-//! Scenes in which the member's process is short of memory, or stands still.
+//! Scenes in which the member's process is short of memory, or is paused.
 
 use quorra_net::host::Input;
 use quorra_net::proto::{LeaseTimeToLiveRequest, RequestOpKind as Op};
@@ -12,7 +12,7 @@ use crate::check::{Rule, Verdict};
 use crate::fleet::TURN;
 
 const MEMORY_LIMIT: u64 = 1_000 << 20;
-/// The most time that passes for leases while the leader stands still.
+/// At most this much of a leader's pause counts against lease TTLs.
 const PAUSE_MAX: u64 = SECOND;
 
 impl Session<'_> {
@@ -30,7 +30,7 @@ impl Session<'_> {
         self.send_v2(v2::Request::new("DELETE", "/ballast", "dir", "false"));
         self.settle()?;
         if self.server.replica().state().bytes() < full / 100 * 94 {
-            // What was freed is used again first, so the process may grow by only 1 % more.
+            // Freed memory is reused first, so the process may grow by only 1 % more.
             for (per_mille, is_short) in [(1_010, false), (1_020, false), (1_021, true)] {
                 self.use_memory(per_mille, is_short)?;
             }
@@ -38,7 +38,8 @@ impl Session<'_> {
         self.use_memory(100, false)
     }
 
-    /// Reports this share of the limit. What adds data must be refused exactly if memory `is_short`.
+    /// Reports a memory use of `per_mille` of the limit. Requests that add data must be refused if and
+    /// only if `is_short`.
     fn use_memory(&mut self, per_mille: u64, is_short: bool) -> Verdict {
         let resident_bytes = MEMORY_LIMIT / 1_000 * per_mille;
         self.server.signal(Input::Memory { resident_bytes, bytes_max: MEMORY_LIMIT });
@@ -70,7 +71,8 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Nobody can renew a lease while the leader stands still, so little of that time counts.
+    /// Pauses the leader. Clients cannot renew leases meanwhile, so at most `PAUSE_MAX` of that time
+    /// counts.
     pub(super) fn pause(&mut self) -> Verdict {
         self.send_v3_as(Client::default(), grant(600, 3));
         self.settle()?;

@@ -16,7 +16,7 @@ use crate::check::{Verdict, Violation};
 
 /// More than the 1,000 watches or leases that make a batch.
 const MANY: usize = 1_100;
-/// So many calls are open at once, which keeps the models fast.
+/// The number of writes between two waits for the member. Few open calls keep the models fast.
 pub(super) const BATCH: usize = 100;
 
 impl Session<'_> {
@@ -41,7 +41,7 @@ impl Session<'_> {
         let client = self.add_watcher(root)?;
         let stream = self.open_watch_stream(client);
         let count = MANY * self.world.chance.pick(&[1, 1, 2]);
-        // So many watches of single keys get a filter in front of them.
+        // With this many single-key watches, the member tests keys against a filter before the lookup.
         let widths: &[usize] = self.world.chance.pick(&[&[0], &[0, 0, 1, 3, 40]]);
         let key = |number: usize| Bytes::from(format!("w{number:04}"));
         for _ in 0..count {

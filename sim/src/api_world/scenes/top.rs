@@ -26,9 +26,9 @@ struct Row {
     reads: u64,
     denied: u64,
     watchers: u64,
-    /// At least and at most. A response counts without its headers.
+    /// The lower and upper bound. Response headers are not counted.
     bytes: (u64, u64),
-    /// The least cost.
+    /// A lower bound on the row's `cost`.
     requests: u64,
 }
 
@@ -105,7 +105,7 @@ impl Session<'_> {
         }
     }
 
-    /// By name, what the calls of the scene add up to.
+    /// The expected rows by name, summed over the scene's calls.
     fn rows(&self, top: &TopRequest) -> BTreeMap<Bytes, Row> {
         let (checker, mut rows) = (&self.world.checker, BTreeMap::<_, Row>::new());
         let name = |call: &Call, key: &[u8]| match top.by.as_str() {

@@ -1,4 +1,5 @@
-//! A scene with v2 authentication. Its root also guards v3's users, the limits, and v2's keys in a snapshot.
+//! A scene with v2 authentication, in which only v2's root may change v3 auth and client limits, or get
+//! the v2 keys in a snapshot.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

@@ -16,12 +16,12 @@ use crate::http::talk::Token;
 
 /// More than the 2,048 keys that a comparison may skip at once.
 const KEYS: usize = 2_200;
-/// The history is kept in chunks of so many revisions.
+/// The number of revisions in one chunk of the member's history.
 const CHUNK_REVISIONS: i64 = 4_096;
 const LEASE: i64 = 700;
 
 impl Session<'_> {
-    /// Unless the member compacts by itself.
+    /// Requests a compaction, unless automatic compaction is on.
     pub(super) fn compact(&mut self, revision: i64) {
         if self.world.swarm.knobs.auto_compaction == AutoCompaction::Off {
             let compact = proto::CompactionRequest { revision, physical: false };
@@ -37,7 +37,7 @@ impl Session<'_> {
         self.send_watch(stream, WatchRequest { request: Some(WatchRequestKind::Create(create)) });
     }
 
-    /// Generated requests meet a store with several index pages and memory blocks.
+    /// Runs generated requests against a store with several index pages and memory blocks.
     pub(super) fn put_many_keys(&mut self) -> Verdict {
         // With smaller slices, the calls would time out.
         if self.world.swarm.knobs.slice_keys < 7 {
@@ -76,7 +76,8 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// A comparison reuses what an earlier one has found out about the same keys. One key is an outlier.
+    /// Tests that a transaction's compare correctly reuses the findings of an earlier one on the same
+    /// keys. One key differs from all others.
     fn compare_ranges(&mut self, length: usize) -> Verdict {
         let outlier = format!("k{}", self.world.chance.index(KEYS));
         let odd = self.world.chance.pick(&[0, length + 1]);
