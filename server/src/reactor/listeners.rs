@@ -13,7 +13,7 @@ use mio::event::Source;
 use mio::net::{TcpListener, UnixListener};
 use mio::{Interest, Registry, Token};
 use quorra_net::host::Listener;
-use socket2::{Domain, Type};
+use socket2::{Domain, SockRef, Type};
 
 use super::socket::Socket;
 use crate::transport::tls::{ClientTls, ServerTls};
@@ -23,6 +23,8 @@ use crate::transport::urls::{Scheme, Url};
 pub(super) const ACCEPTED_MAX: usize = 128;
 /// The listen backlog. The kernel may cap it at a lower value.
 const WAITING_MAX: i32 = 4096;
+/// Linux doubles this, which makes room for the largest window of a snapshot transfer.
+const PEER_RECEIVE_BYTES: usize = 8 << 20;
 /// What Go calls the far end of a unix socket, which has no name.
 const UNNAMED: &str = "@";
 
@@ -120,6 +122,10 @@ impl Listening {
             Scheme::Unix | Scheme::Unixs => bind_unix(Path::new(&url.address))
                 .map_err(|error| format!("listen unix {}: bind: {error}", url.address))?,
         };
+        if let (Server::Tcp(listener), Listener::Peer) = (&socket, kind) {
+            // Only throughput depends on this.
+            _ = enlarge_receive_buffer(listener);
+        }
         Ok(Self { socket, kind, secure, ready: false })
     }
 
@@ -193,6 +199,21 @@ fn bind_one(address: SocketAddr, reuse_port: bool) -> io::Result<TcpListener> {
     Ok(TcpListener::from_std(socket.into()))
 }
 
+/// Gives the accepted connections a large receive buffer from the start.
+///
+/// Linux enlarges a buffer only after a round trip has delivered more than the earlier ones. With large
+/// segments that may never happen, and a distant member then receives about 60 KB per round trip. Setting a
+/// size turns that tuning off, so a scratch socket first shows whether the system grants enough.
+fn enlarge_receive_buffer(listener: &TcpListener) -> io::Result<()> {
+    let scratch =
+        socket2::Socket::new(Domain::for_address(listener.local_addr()?), Type::STREAM, None)?;
+    scratch.set_recv_buffer_size(PEER_RECEIVE_BYTES)?;
+    if scratch.recv_buffer_size()? >= PEER_RECEIVE_BYTES {
+        SockRef::from(listener).set_recv_buffer_size(PEER_RECEIVE_BYTES)?;
+    }
+    Ok(())
+}
+
 /// Formats a remote address. An IPv4-mapped address from a dual-stack listener is converted to IPv4, so that
 /// it matches the address in a certificate.
 fn name_of(remote: SocketAddr) -> String {
@@ -225,6 +246,22 @@ mod tests {
         for _ in 0..allowed.trim().parse::<u32>().unwrap_or(128).min(300) {
             TcpStream::connect_timeout(&address, Duration::from_secs(10)).expect("there is room");
         }
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn only_peers_get_a_large_receive_buffer_and_only_if_the_system_allows_it() {
+        let [client, peer] = [Listener::Client, Listener::Peer].map(|kind| {
+            let url = Url::parse("http://127.0.0.1:0").expect("it is valid");
+            let listening = Listening::bind(&url, kind, None).expect("a port is free");
+            let Server::Tcp(listener) = &listening.socket else { panic!("{listening:?}") };
+            SockRef::from(listener).recv_buffer_size().expect("it has a buffer")
+        });
+        let scratch = socket2::Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
+        assert_eq!(scratch.recv_buffer_size().ok(), Some(client));
+        scratch.set_recv_buffer_size(PEER_RECEIVE_BYTES).expect("the size is capped silently");
+        let granted = scratch.recv_buffer_size().expect("it has a buffer");
+        assert_eq!(peer, if granted >= PEER_RECEIVE_BYTES { granted } else { client });
     }
 
     #[test]
