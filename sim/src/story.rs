@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::describe::Time;
 
-/// See the module. Times are virtual nanoseconds.
+/// The timeline of a run. Times are virtual nanoseconds.
 #[derive(Debug, Default)]
 pub struct Story {
     /// All events, in order of time.

@@ -112,9 +112,9 @@ mod ballot;
 mod candidate;
 mod claims;
 mod configuration;
-mod door;
 mod entry;
 mod follower;
+mod interface;
 mod latency;
 mod leader;
 mod log;
@@ -132,9 +132,9 @@ mod view;
 mod writes;
 
 pub use configuration::Configuration;
-pub use door::{
+pub use entry::{Entry, EntryKind, Index, Term};
+pub use interface::{
     HardState, LogBatch, Notice, Options, Output, Position, ReadReady, Refused, Restored, RoleName,
 };
-pub use entry::{Entry, EntryKind, Index, Term};
 pub use member::Raft;
 pub use message::{Message, ReadContext, SnapshotChunk, SnapshotId};

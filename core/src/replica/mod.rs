@@ -32,10 +32,10 @@
 
 mod backups;
 mod clients;
-mod door;
 mod failover;
 mod flush;
 mod importer;
+mod interface;
 mod life;
 mod long_reads;
 mod machine;
@@ -53,12 +53,12 @@ pub use clients::leases::LeasesKept;
 pub use clients::request::{
     Asker, Credential, Failure, Header, LeaseTime, Need, Read, Reply, Request, Response, Status,
 };
-pub use door::{
+pub use failover::{Condition, LeaderReason, Obstacle, PlacementPolicy};
+pub use importer::{ImportInspection, ImportNext, ImportReport};
+pub use interface::{
     Bearer, Effect, Effects, Input, Job, JobId, JobResult, Message, Password, ReadId, RequestId,
     StopReason,
 };
-pub use failover::{Condition, LeaderReason, Obstacle, PlacementPolicy};
-pub use importer::{ImportInspection, ImportNext, ImportReport};
 pub use life::compactor::AutoCompaction;
 pub use life::learners::LearnerPolicy;
 pub use life::levels::{FINALIZE_AFTER_DEFAULT, Levels, Readiness};
@@ -84,12 +84,12 @@ use failover::Failover;
 use importer::{Importer, SourceReads};
 use life::cluster_clock::ClusterClock;
 use life::compactor::Compactor;
-use life::duties::Duties;
 use life::ending::Farewells;
 use life::learners::Promoter;
 use life::lineage::Beginning;
 use life::origin::Life;
 use life::peers::Peers;
+use life::periodic_proposals::PeriodicProposals;
 use life::repair::Repair;
 use life::reports::Reports;
 use machine::Machine;
@@ -126,7 +126,7 @@ pub struct Replica {
     sessions: Sessions,
     peers: Peers,
     levels: Levels,
-    duties: Duties,
+    periodic_proposals: PeriodicProposals,
     promoter: Promoter,
     compactor: Compactor,
     /// This member's incarnations since its data directory was created. `None` once the log holds a command
@@ -199,7 +199,7 @@ impl Replica {
             sessions: Sessions::new(options.token_ttl),
             peers: Peers::default(),
             levels: Levels::new(identity.member, parts.tenure, now.monotonic),
-            duties: Duties::default(),
+            periodic_proposals: PeriodicProposals::default(),
             promoter: Promoter::default(),
             compactor: Compactor::new(options.auto_compaction, now.monotonic),
             life,
@@ -278,9 +278,9 @@ impl Replica {
         if self.has_work() {
             return Instant(0);
         }
-        let duty = self
-            .has_duties()
-            .then(|| self.duties.deadline(self.now.monotonic, self.machine.state()));
+        let periodic_proposal = self
+            .makes_periodic_proposals()
+            .then(|| self.periodic_proposals.deadline(self.now.monotonic, self.machine.state()));
         let handover = self.stopping_since.map(|since| since + life::ending::HANDOVER_TIME);
         let handover = self.last_upload_deadline().or(handover);
         let farewell = self.farewells.deadline(&self.options);
@@ -301,7 +301,7 @@ impl Replica {
             self.backup_deadline(),
             self.importer.as_ref().and_then(Importer::deadline),
             self.source_reads.deadline(),
-            duty,
+            periodic_proposal,
             handover,
             farewell,
         ])
@@ -322,7 +322,7 @@ impl Replica {
     }
 
     /// Whether this member leads, has applied all earlier terms, and is not frozen.
-    fn has_duties(&self) -> bool {
+    fn makes_periodic_proposals(&self) -> bool {
         let leads = self.raft.role() == RoleName::Leader;
         leads && self.machine.applied().term == self.raft.term() && !self.is_frozen
     }
@@ -346,14 +346,14 @@ impl Replica {
         let newest_gone = self.compactor.due(now, store.revision());
         let newest_gone =
             newest_gone.filter(|revision| *revision > store.compact_revision().max(0));
-        if self.has_duties() {
+        if self.makes_periodic_proposals() {
             if let Some(revision) = newest_gone {
                 let compact = v3::Write::Compact { revision, physical: false };
                 self.write_own(Body::V3(compact), effects);
             }
             let time = self.keep_time();
             let (state, version) = (self.machine.state(), &self.options.version);
-            let due = self.duties.due(now, time, state, version);
+            let due = self.periodic_proposals.due(now, time, state, version);
             if let Some(body) = due {
                 self.write_own(body, effects);
             }

@@ -4,7 +4,7 @@ use alloc::collections::BTreeSet;
 use alloc::string::String;
 
 use super::clients::{admission, proposals};
-use super::life::duties;
+use super::life::periodic_proposals;
 use super::{Header, Installation, LeasesKept, Levels, Operation, Replica, Status};
 use crate::identity::MemberId;
 use crate::raft::{Index, Position, Raft, RoleName, Term};
@@ -105,7 +105,7 @@ impl Replica {
 
     /// The term in which this member leads, once it has applied all earlier terms, and unless it is fenced.
     pub(super) fn leads_in(&self) -> Option<Term> {
-        (self.has_duties() && !self.is_fenced()).then(|| self.raft.term())
+        (self.makes_periodic_proposals() && !self.is_fenced()).then(|| self.raft.term())
     }
 
     /// How long ago a client last wrote. None if no such write follows the snapshot that was loaded.
@@ -246,7 +246,7 @@ impl Replica {
     /// The cluster version. Until a new cluster has decided it, the version that this member would propose.
     #[must_use]
     pub fn spoken_version(&self) -> String {
-        let own = || duties::cluster_version_of(&self.options.version);
+        let own = || periodic_proposals::cluster_version_of(&self.options.version);
         self.cluster_version().map_or_else(own, String::from)
     }
 

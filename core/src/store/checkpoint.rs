@@ -30,7 +30,7 @@ use crc32c::crc32c;
 pub use self::loading::{Loader, Remains, Summary, Verifier, summary};
 use super::client_limits::ClientLimits;
 use super::live_import::{Progress, SourceWatch};
-use super::state::{Particulars, State};
+use super::state::{ClusterMetadata, State};
 use super::term_marks::TermMarks;
 use super::v3;
 use crate::codec::Write;
@@ -143,14 +143,14 @@ impl State {
         self.v3_mut().keep_for_snapshot(true);
         let hashes = (self.hash_beside_v3(), self.v3().hash());
         self.v2_mut().begin_checkpoint(events_bytes);
-        Some(Writer::new(at, self.particulars(), v3, hashes))
+        Some(Writer::new(at, self.metadata(), v3, hashes))
     }
 }
 
 impl Writer {
     fn new(
         at: Position,
-        particulars: &Particulars,
+        metadata: &ClusterMetadata,
         v3: v3::Snapshot,
         hashes: (u64, Option<u64>),
     ) -> Self {
@@ -162,11 +162,11 @@ impl Writer {
         chunk.put_u64(at.term.0);
         chunk.put_i64(v3.revision());
         chunk.put_i64(v3.compact_revision());
-        particulars.write(&mut chunk);
+        metadata.write(&mut chunk);
         let chunk_bytes = CHECKPOINT_CHUNK_BYTES;
         let stage = if v3.has_leases() { Stage::Leases } else { Stage::V3 };
         // The fields that are ignored here are in the header.
-        let Particulars {
+        let ClusterMetadata {
             level,
             is_v2_closed,
             auth,
@@ -184,7 +184,7 @@ impl Writer {
             published_in: _,
             alarms: _,
             downgrade: _,
-        } = particulars.clone();
+        } = metadata.clone();
         Self {
             stage,
             level,

@@ -150,7 +150,7 @@ impl Export {
         ]);
         let pass = Pass::new(&pin, Pages::counted());
         let (ahead, digest) = (Bytes::new(), Sha256::new());
-        let authors = Rc::clone(&state.particulars().authors);
+        let authors = Rc::clone(&state.metadata().authors);
         let source = authorship::SourceCluster {
             is_backed_up: state.backup_record().is_some(),
             level: state.level(),

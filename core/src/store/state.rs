@@ -3,8 +3,8 @@
 mod application;
 pub(super) mod difference;
 mod judgement;
+mod metadata;
 mod outcome;
-mod particulars;
 mod renewal;
 
 use alloc::boxed::Box;
@@ -18,8 +18,8 @@ use crate::format::{CHECKPOINT_VERSION, Level};
 use crate::identity::{ClusterId, MemberId};
 use crate::raft::Index;
 use crate::time::WallTime;
+pub(super) use metadata::ClusterMetadata;
 pub use outcome::{Applied, Maintenance, Outcome, Session, WorkId};
-pub(super) use particulars::Particulars;
 
 /// The replicated state of a member.
 ///
@@ -30,7 +30,7 @@ pub(super) use particulars::Particulars;
 pub struct State {
     v2: v2::Store,
     v3: v3::Store,
-    particulars: Particulars,
+    metadata: ClusterMetadata,
     /// While expired v2 nodes are being removed: the cutoff time.
     expiring: Option<WallTime>,
     next_work: u64,
@@ -53,20 +53,20 @@ impl State {
     #[must_use]
     pub fn new(slice_keys: usize) -> Self {
         let stores = (v2::Store::new(), v3::Store::new(slice_keys));
-        Self::restored(stores, Particulars::default(), slice_keys)
+        Self::restored(stores, ClusterMetadata::default(), slice_keys)
     }
 
     /// Assembles a state from its parts, such as those loaded from a checkpoint.
     pub(super) fn restored(
         (v2, v3): (v2::Store, v3::Store),
-        particulars: Particulars,
+        metadata: ClusterMetadata,
         slice_keys: usize,
     ) -> Self {
-        let level = particulars.level;
+        let level = metadata.level;
         let mut state = Self {
             v2,
             v3,
-            particulars,
+            metadata,
             expiring: None,
             next_work: 0,
             slice_keys,
@@ -88,7 +88,7 @@ impl State {
         Self {
             is_placeholder: true,
             witnessed: Witnessed::default(),
-            ..Self::restored(stores, self.particulars.clone(), slice_keys)
+            ..Self::restored(stores, self.metadata.clone(), slice_keys)
         }
     }
 
@@ -101,7 +101,7 @@ impl State {
     }
 
     fn raise_level(&mut self, level: Level) {
-        self.particulars.level = self.level().max(level);
+        self.metadata.level = self.level().max(level);
         if self.level() >= Level::Two {
             self.v3.drop_deleted_values();
         }
@@ -111,29 +111,29 @@ impl State {
     /// data, the v2 API stays closed, as it was in etcd: see [`Self::is_v2_closed`].
     pub fn close_unused_v2(&mut self) {
         if self.v3_auth().is_enabled() && self.v2.is_empty() {
-            self.particulars.is_v2_closed = true;
+            self.metadata.is_v2_closed = true;
             self.raise_level(Level::Two);
         }
     }
 
-    pub(super) fn particulars(&self) -> &Particulars {
-        &self.particulars
+    pub(super) fn metadata(&self) -> &ClusterMetadata {
+        &self.metadata
     }
 
     /// Only for an import or a salvage, before the state is replicated, and for applying the commands of a
     /// live import.
-    pub(super) fn particulars_mut(&mut self) -> &mut Particulars {
-        &mut self.particulars
+    pub(super) fn metadata_mut(&mut self) -> &mut ClusterMetadata {
+        &mut self.metadata
     }
 
     /// Sets the cluster ID of a state that starts without a checkpoint.
     pub fn found_cluster(&mut self, cluster: ClusterId) {
-        let known = self.particulars.membership.cluster;
+        let known = self.metadata.membership.cluster;
         assert!(
             known == ClusterId::default() || known == cluster,
             "a state belongs to one cluster"
         );
-        self.particulars.membership.cluster = cluster;
+        self.metadata.membership.cluster = cluster;
     }
 
     fn new_work(&mut self) -> WorkId {
@@ -260,7 +260,7 @@ impl State {
 
     /// Deliberately corrupts this member's state in a way that changes its hash, but is invisible to clients.
     pub(crate) fn spoil(&mut self) {
-        self.particulars.membership.removed.insert(MemberId(u64::MAX));
+        self.metadata.membership.removed.insert(MemberId(u64::MAX));
     }
 
     /// The logical size, in bytes: what a checkpoint would hold. (The quota counts v3's part, as in etcd.)
@@ -287,7 +287,7 @@ impl State {
     }
 
     pub(super) fn hash_beside_v3(&self) -> u64 {
-        self.v2.hash().wrapping_add(self.particulars.hash())
+        self.v2.hash().wrapping_add(self.metadata.hash())
     }
 
     /// Lets the v3 store stop retaining history for a checkpoint.
@@ -312,8 +312,8 @@ impl State {
             self.v2.check();
         }
         self.v3.check();
-        self.particulars.membership.check();
-        self.particulars.auth.check();
+        self.metadata.membership.check();
+        self.metadata.auth.check();
     }
 }
 

@@ -18,7 +18,7 @@ use std::num::IntErrorKind;
 
 use bytes::Bytes;
 use quorra_core::limits;
-use quorra_core::replica::{Reply, Request as Question, Response as Content};
+use quorra_core::replica::{Reply, Request as ReplicaRequest, Response as Content};
 use quorra_core::store::v2::Path;
 
 use super::{Begun, Exchange, Outcome, View, v2};
@@ -156,7 +156,7 @@ fn new(request: &Request, view: View<'_>) -> Begun {
     };
     let prefix = prefix(request, view.options);
     let exchange = NewToken { prefix, create, token: String::new(), creating: None };
-    (Outcome::Ask(Box::new(Question::Secret(SECRET_BYTES))), Some(Box::new(exchange)))
+    (Outcome::Ask(Box::new(ReplicaRequest::Secret(SECRET_BYTES))), Some(Box::new(exchange)))
 }
 
 /// The token's directory is created with the credentials of the client that requests the token.

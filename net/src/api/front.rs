@@ -241,8 +241,13 @@ impl Call {
     }
 
     /// See [`Exchange::on_reply_to`].
-    pub fn on_reply_to(&mut self, question: u32, reply: replica::Reply, view: View<'_>) -> Outcome {
-        with_origin(self.origin.as_ref(), self.exchange.on_reply_to(question, reply, view))
+    pub fn on_reply_to(
+        &mut self,
+        request_number: u32,
+        reply: replica::Reply,
+        view: View<'_>,
+    ) -> Outcome {
+        with_origin(self.origin.as_ref(), self.exchange.on_reply_to(request_number, reply, view))
     }
 
     /// See [`Exchange::on_pull`].

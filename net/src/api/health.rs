@@ -1,7 +1,7 @@
 //! Health checks: `/health` for operators and load balancers, and the liveness and readiness probes
 //! `/livez` and `/readyz`.
 
-use quorra_core::replica::{Obstacle, Read, Reply, Request as Question};
+use quorra_core::replica::{Obstacle, Read, Reply, Request as ReplicaRequest};
 use quorra_core::store::alarm::Kind;
 use quorra_core::time::{Duration, Instant};
 
@@ -95,7 +95,7 @@ pub(super) fn begin(request: &Request, reasons: Reasons, view: View<'_>) -> Begu
         return respond(unhealthy(&format!("RANGE ERROR:{obstacle}"), reasons, view));
     }
     let exchange = HealthCheck { deadline: view.now.monotonic + HEALTH_TIMEOUT, reasons };
-    (Outcome::Ask(Box::new(Question::Read(Read::Barrier))), Some(Box::new(exchange)))
+    (Outcome::Ask(Box::new(ReplicaRequest::Read(Read::Barrier))), Some(Box::new(exchange)))
 }
 
 fn healthy(reasons: Reasons, view: View<'_>) -> Response {
@@ -231,7 +231,9 @@ pub(super) fn probe(request: &Request, path: &[u8], view: View<'_>) -> Begun {
     let probe = Probe { place, checks, is_verbose };
     let refusal = refusal(view);
     match probe.checks.contains(&Check::LinearizableRead) && refusal.is_none() {
-        true => (Outcome::Ask(Box::new(Question::Read(Read::Barrier))), Some(Box::new(probe))),
+        true => {
+            (Outcome::Ask(Box::new(ReplicaRequest::Read(Read::Barrier))), Some(Box::new(probe)))
+        }
         false => respond(probe.answer(refusal.map(String::from), view)),
     }
 }

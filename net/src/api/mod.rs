@@ -1,7 +1,7 @@
 //! The v2 and v3 APIs: parses requests and formats responses.
 //!
 //! Each request enters [`Service::begin`] once. It gets an immediate response, or becomes a request
-//! to the replica (a "question") and an [`Exchange`] that waits for the reply. The exchange
+//! to the replica and an [`Exchange`] that waits for the reply. The exchange
 //! receives each reply and returns the next step. It holds no connection state.
 
 mod backlog;
@@ -195,9 +195,14 @@ pub trait Exchange: std::fmt::Debug {
     /// Handles a reply from the replica.
     fn on_reply(&mut self, reply: replica::Reply, view: View<'_>) -> Outcome;
 
-    /// Like `on_reply`, for an exchange with concurrent requests. `question` is the sequence number
+    /// Like `on_reply`, for an exchange with concurrent requests. `request_number` is the sequence number
     /// of the request within the exchange, from zero.
-    fn on_reply_to(&mut self, _question: u32, reply: replica::Reply, view: View<'_>) -> Outcome {
+    fn on_reply_to(
+        &mut self,
+        _request_number: u32,
+        reply: replica::Reply,
+        view: View<'_>,
+    ) -> Outcome {
         self.on_reply(reply, view)
     }
 

@@ -68,12 +68,12 @@ impl Host {
         let is_half_closed = found.as_ref().is_some_and(|it| it.half_closed);
         let Some(call) = found.and_then(|it| it.calls.get_mut(&stream)) else { return };
         let id = if is_added {
-            call.questions.oldest().expect("only to what was asked something is added")
+            call.requests.oldest().expect("only to what was asked something is added")
         } else {
             self.requests += 1;
             let id = RequestId(self.requests);
             self.owners.insert(id, Owner::Call(connection, stream));
-            call.questions.add(now.monotonic, id, &request);
+            call.requests.add(now.monotonic, id, &request);
             id
         };
         let needs_admission = call.account.on_request(&request);
@@ -168,7 +168,7 @@ impl Host {
         };
         if let Some((call, ..)) = call_of(&mut self.clients, self.owners.get(&held.id)) {
             (call.account.charge, call.account.timing.since) = (Some(charge), now.monotonic);
-            if let Some(since) = call.questions.find(held.id).and_then(|it| it.reads_since.as_mut())
+            if let Some(since) = call.requests.find(held.id).and_then(|it| it.reads_since.as_mut())
             {
                 *since = now.monotonic;
             }

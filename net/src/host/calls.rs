@@ -11,7 +11,7 @@ use super::account::{Account, Origin};
 use super::audit::Record;
 use super::cost::Cost;
 use super::crowd::CALL_BYTES;
-use super::waiting::{Questions, Waiting};
+use super::waiting::{PendingRequests, Waiting};
 use super::{Action, ConnectionId, Host, Level, Listener, Measured, Owner, traffic};
 use crate::api::{Errand, Outcome, View};
 use crate::clients::{Clients, Connection, Server};
@@ -114,7 +114,7 @@ impl Host {
             let stays = request.is_conversation();
             let mut waiting = Waiting {
                 call,
-                questions: Questions::default(),
+                requests: PendingRequests::default(),
                 account: Account::new(now.monotonic, request, audited),
                 deadline,
                 is_held,
@@ -339,8 +339,8 @@ impl Host {
             _ => {}
         }
         let Some(call) = connection.calls.get_mut(&stream) else { return };
-        let question = call.questions.find(request).expect("its owner waits for the reply");
-        if !question.is_watch && self.debut.delays(&reply, &self.replica) {
+        let pending = call.requests.find(request).expect("its owner waits for the reply");
+        if !pending.is_watch && self.startup_gate.delays(&reply, &self.replica) {
             return self.put_off(now, request, reply);
         }
         let origin = Origin(&connection.security, &connection.remote, &self.replica);
@@ -350,14 +350,14 @@ impl Host {
             let user = call.account.client(origin).identity;
             traffic::count_login(&self.statistics.top, request, user);
         }
-        let number = question.number;
+        let number = pending.number;
         // A failure to add a watch leaves the stream's existing watches open.
-        let stays = reply.outcome.as_ref().map_or(question.is_watch, Response::is_open);
-        question.is_watch = stays && !matches!(reply.outcome, Ok(Response::V2Listing(_)));
-        if question.is_watch && connection.half_closed {
+        let stays = reply.outcome.as_ref().map_or(pending.is_watch, Response::is_open);
+        pending.is_watch = stays && !matches!(reply.outcome, Ok(Response::V2Listing(_)));
+        if pending.is_watch && connection.half_closed {
             return self.close(now, id);
         }
-        let (is_watch, reads_since) = (question.is_watch, question.reads_since);
+        let (is_watch, reads_since) = (pending.is_watch, pending.reads_since);
         match (reads_since, reply.outcome.is_err()) {
             // A request that was merely refused was never proposed, so it is no failed proposal.
             (None, true) => {
@@ -373,7 +373,7 @@ impl Host {
             _ => {}
         }
         if !stays {
-            call.questions.close(request);
+            call.requests.close(request);
             self.owners.swap_remove(&request);
         }
         let may_move_deadline = call.account.is_http_api && call.call.watches().is_some();

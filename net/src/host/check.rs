@@ -23,8 +23,8 @@ impl Host {
         for (request, owner) in self.owners.iter() {
             let Owner::Call(connection, stream) = owner else { continue };
             let call = self.clients.connections.get(connection).and_then(|c| c.calls.get(stream));
-            let asked = call.into_iter().flat_map(|call| call.questions.iter());
-            let is_asked = asked.into_iter().any(|question| question.request == *request);
+            let asked = call.into_iter().flat_map(|call| call.requests.iter());
+            let is_asked = asked.into_iter().any(|pending| pending.request == *request);
             assert!(is_asked, "a request is owned by a call that waits for it");
         }
     }

@@ -87,8 +87,8 @@ impl Host {
     fn is_busy(&mut self) -> bool {
         !self.left.is_empty()
             || self.clients.connections.values_mut().any(|connection| {
-                let questions = connection.calls.values().flat_map(|call| call.questions.iter());
-                let waits = questions.into_iter().any(|question| !question.is_watch);
+                let requests = connection.calls.values().flat_map(|call| call.requests.iter());
+                let waits = requests.into_iter().any(|pending| !pending.is_watch);
                 waits || !connection.output().is_empty()
             })
     }

@@ -45,7 +45,7 @@ impl Host {
             for (stream, waiting) in &connection.calls {
                 calls.push((*id, *stream));
                 if connection.half_closed || present.is_impaired && waiting.call.is_redirectable() {
-                    waiting.questions.withdraw(&mut self.replica);
+                    waiting.requests.withdraw(&mut self.replica);
                 }
             }
         }

@@ -42,15 +42,15 @@ impl Host {
             self.call_deadlines.remove(&(deadline, id, stream));
         }
         let left = over.call.on_left(None, self.view_of_nobody(now));
-        let heard = over.questions.newest().filter(|_| matches!(left, Left::Hear));
-        for question in over.questions.iter().filter(|it| Some(it.request) != heard) {
+        let heard = over.requests.newest().filter(|_| matches!(left, Left::Hear));
+        for pending in over.requests.iter().filter(|it| Some(it.request) != heard) {
             // As in etcd, these also count when the client gives up before the member does.
-            let read_since = question.reads_since.filter(|_| !question.is_watch);
+            let read_since = pending.reads_since.filter(|_| !pending.is_watch);
             let is_slow = read_since.is_some_and(|since| now.monotonic.since(since) >= SLOW_READ);
             self.statistics.reads_slow += u64::from(is_slow);
-            self.statistics.proposals_failed += u64::from(question.is_proposal);
-            self.owners.swap_remove(&question.request);
-            self.step(now, replica::Input::Cancel(question.request));
+            self.statistics.proposals_failed += u64::from(pending.is_proposal);
+            self.owners.swap_remove(&pending.request);
+            self.step(now, replica::Input::Cancel(pending.request));
         }
         match (left, heard) {
             (Left::Ask(request), _) => self.ask_for_left(now, over.call, *request),

@@ -34,14 +34,12 @@
 mod accesses;
 mod account;
 mod admission;
-mod anteroom;
 mod audit;
 mod calls;
 mod check;
 mod complaints;
 mod cost;
 mod crowd;
-mod debut;
 mod disk_watch;
 mod ending;
 mod event_log;
@@ -56,8 +54,10 @@ mod peer_top;
 mod publish;
 mod shortage;
 mod slow_log;
+mod startup_gate;
 mod throttle;
 mod traffic;
+mod unauthenticated_peers;
 mod waiting;
 mod watch_counts;
 
@@ -70,12 +70,10 @@ use quorra_core::replica::{self, Effect, Effects, Replica, RequestId, StopReason
 use quorra_core::time::{Instant, Now};
 
 use self::admission::Admission;
-use self::anteroom::Anteroom;
 use self::audit::AuditLog;
 pub use self::audit::{AuditLevel, AuditQueue};
 use self::complaints::Complaints;
 pub(crate) use self::cost::KEYS_PER_REQUEST;
-use self::debut::Debut;
 use self::ending::Ending;
 use self::event_log::EventLog;
 use self::impairment::Impairment;
@@ -85,6 +83,8 @@ use self::publish::Publish;
 use self::shortage::Shortage;
 pub use self::shortage::reserved_bytes;
 pub use self::slow_log::SlowThresholds;
+use self::startup_gate::StartupGate;
+use self::unauthenticated_peers::UnauthenticatedPeers;
 use self::waiting::Waiting;
 use crate::api::{Backlog, Call, Service};
 use crate::arbitration::{self, Arbiter};
@@ -132,9 +132,9 @@ pub struct Host {
     has_asked: bool,
     call_deadlines: BTreeSet<(Instant, ConnectionId, StreamId)>,
     publish: Publish,
-    debut: Debut,
+    startup_gate: StartupGate,
     impairment: Impairment,
-    anteroom: Anteroom,
+    unauthenticated_peers: UnauthenticatedPeers,
     admission: Admission,
     audit: Option<AuditLog>,
     slow: Option<SlowThresholds>,
@@ -207,9 +207,9 @@ impl Host {
             has_asked: false,
             call_deadlines: BTreeSet::new(),
             publish: Publish::Waiting(now.monotonic),
-            debut: Debut::Ahead,
+            startup_gate: StartupGate::Idle,
             impairment: Impairment::default(),
-            anteroom: Anteroom::default(),
+            unauthenticated_peers: UnauthenticatedPeers::default(),
             admission: Admission::default(),
             audit: None,
             slow: None,
@@ -415,7 +415,7 @@ impl Host {
             timer,
             call,
             self.publish.deadline(),
-            self.debut.deadline(),
+            self.startup_gate.deadline(),
             self.admission.deadline(),
             self.ending.deadline(),
             self.peer_top.deadline(),
@@ -487,12 +487,12 @@ impl Host {
         // unnoticed. The same goes for a stream with no open request, which would stay forever.
         let measuring = |stream| self.measuring.contains(&(id, stream));
         let has_left = connection.calls.iter().any(|(stream, call)| {
-            let mut questions = call.questions.iter().peekable();
-            let is_silent = questions.peek().is_none() && !measuring(*stream);
-            is_silent || questions.any(|question| question.is_watch)
+            let mut requests = call.requests.iter().peekable();
+            let is_silent = requests.peek().is_none() && !measuring(*stream);
+            is_silent || requests.any(|pending| pending.is_watch)
         });
         // A client that has given up looks the same, so its writes must not be sent later.
-        connection.calls.values().for_each(|call| call.questions.withdraw(&mut self.replica));
+        connection.calls.values().for_each(|call| call.requests.withdraw(&mut self.replica));
         self.on_input_ended(now, id, has_left);
     }
 
@@ -548,7 +548,7 @@ impl Host {
         let events = self.event_log.of_turn(now.monotonic, &self.replica);
         self.actions.extend(events.into_iter().map(Action::Event));
         self.drain(now);
-        self.end_debut_if_due(now);
+        self.open_startup_gate_if_due(now);
         self.follow_impairment(now);
         self.release_requests(now);
         self.pull_answers(now);

@@ -14,7 +14,7 @@ mod access;
 mod clients;
 mod cluster;
 mod cluster_views;
-mod contests;
+mod concurrency;
 mod findings;
 mod greed;
 mod insight;
@@ -193,11 +193,11 @@ fn the_log_says_in_etcds_words_that_a_member_serves() {
 #[test]
 fn a_new_cluster_has_a_version_with_its_first_answer() {
     let mut driver = Driver::starting(&[]);
-    driver.host.debut = Debut::Over;
-    let questions = watches::post("maintenance/downgrade", r#"{"version":"3.6"}"#)
+    driver.host.startup_gate = StartupGate::Open;
+    let requests = watches::post("maintenance/downgrade", r#"{"version":"3.6"}"#)
         + &watches::post("maintenance/status", "{}");
     driver.open(C);
-    driver.send(C, questions.as_bytes());
+    driver.send(C, requests.as_bytes());
     let mut text = String::new();
     while !text.contains("raftIndex") {
         driver.now.monotonic = driver.now.monotonic + Duration::from_millis(1);

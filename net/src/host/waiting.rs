@@ -10,7 +10,7 @@ use crate::api::Call;
 #[derive(Debug)]
 pub(crate) struct Waiting {
     pub(super) call: Call,
-    pub(super) questions: Questions,
+    pub(super) requests: PendingRequests,
     pub(super) account: Account,
     pub(super) deadline: Option<Instant>,
     /// The delivery of further client messages is paused.
@@ -26,14 +26,14 @@ pub(crate) struct Waiting {
 /// A call's requests to the replica that have not had their final reply. Most calls have one at a
 /// time, which takes no allocation.
 #[derive(Debug, Default)]
-pub(super) struct Questions {
+pub(super) struct PendingRequests {
     asked: u32,
-    first: Option<Question>,
-    others: Vec<Question>,
+    first: Option<PendingRequest>,
+    others: Vec<PendingRequest>,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Question {
+pub(super) struct PendingRequest {
     pub(super) request: RequestId,
     /// Its sequence number among the call's requests, from zero.
     pub(super) number: u32,
@@ -44,9 +44,9 @@ pub(super) struct Question {
     pub(super) reads_since: Option<Instant>,
 }
 
-impl Questions {
+impl PendingRequests {
     pub(super) fn add(&mut self, now: Instant, id: RequestId, request: &Request) {
-        let question = Question {
+        let pending = PendingRequest {
             request: id,
             number: self.asked,
             is_watch: false,
@@ -55,19 +55,19 @@ impl Questions {
         };
         self.asked = self.asked.wrapping_add(1);
         match &mut self.first {
-            None => self.first = Some(question),
-            Some(_) => self.others.push(question),
+            None => self.first = Some(pending),
+            Some(_) => self.others.push(pending),
         }
     }
 
-    pub(super) fn find(&mut self, request: RequestId) -> Option<&mut Question> {
+    pub(super) fn find(&mut self, request: RequestId) -> Option<&mut PendingRequest> {
         let all = self.first.iter_mut().chain(&mut self.others);
-        all.into_iter().find(|question| question.request == request)
+        all.into_iter().find(|pending| pending.request == request)
     }
 
     pub(super) fn close(&mut self, request: RequestId) {
-        self.first.take_if(|question| question.request == request);
-        self.others.retain(|question| question.request != request);
+        self.first.take_if(|pending| pending.request == request);
+        self.others.retain(|pending| pending.request != request);
     }
 
     /// Keeps the writes among them from being sent later.
@@ -77,15 +77,15 @@ impl Questions {
 
     /// The request of the oldest one that is open.
     pub(super) fn oldest(&self) -> Option<RequestId> {
-        self.iter().min_by_key(|question| question.request).map(|question| question.request)
+        self.iter().min_by_key(|pending| pending.request).map(|pending| pending.request)
     }
 
     /// The newest request that is still open.
     pub(super) fn newest(&self) -> Option<RequestId> {
-        self.iter().map(|question| question.request).max()
+        self.iter().map(|pending| pending.request).max()
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Question> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &PendingRequest> {
         self.first.iter().chain(&self.others)
     }
 }

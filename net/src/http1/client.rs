@@ -117,7 +117,7 @@ impl Connection {
     /// Sends a request. Allowed only while [`Self::is_idle`].
     pub fn ask(&mut self, question: Question<'_>) {
         self.expect_answer(*question.method == Method::Head);
-        write::put_question(&mut self.output, question);
+        write::put_request(&mut self.output, question);
     }
 
     /// Expects the response to a request that the caller writes itself. With `head_only`, no body is read,

@@ -73,7 +73,7 @@ impl HeadLine<'_> {
 }
 
 /// A whole request, as a client sends it.
-pub(super) fn put_question(out: &mut BytesMut, question: Question<'_>) {
+pub(super) fn put_request(out: &mut BytesMut, question: Question<'_>) {
     let Question { method, path, query, headers, body } = question;
     out.reserve(256 + body.len());
     out.extend_from_slice(method.token());

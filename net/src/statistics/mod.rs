@@ -4,6 +4,7 @@
 //! handlers count their own requests. They have a shared reference to the host, so their counters use cells.
 
 mod histogram;
+mod member_stats;
 mod peer;
 mod protections;
 mod rate;
@@ -14,12 +15,11 @@ mod series;
 mod sizes;
 mod split;
 mod steps;
-mod story;
 mod survey;
 mod throttled;
+mod timeline;
 mod traffic;
 mod trends;
-mod vitals;
 mod watch_backlog;
 
 use std::cell::{OnceCell, RefCell};
@@ -33,6 +33,8 @@ use quorra_core::time::{Duration, Instant, WallTime};
 
 use crate::tls::Expiry;
 pub use histogram::Histogram;
+pub(crate) use member_stats::DiskHang;
+pub use member_stats::{Heard, MemoryUse, Vitals};
 pub use peer::{Latency, Peer};
 pub use protections::Protections;
 pub use rate::Rate;
@@ -43,16 +45,14 @@ pub use series::{Figure, PLOTS, Plot, Series, Window};
 pub(crate) use sizes::Sizes;
 pub use split::Split;
 pub use steps::{Seen, Step, Steps};
-pub(crate) use story::Cursor;
-pub use story::{Event, Excerpt, Happening, Reign, Story};
 pub(crate) use survey::Survey;
 pub use throttled::Throttled;
+pub(crate) use timeline::Cursor;
+pub use timeline::{Event, Excerpt, Happening, Reign, Story};
 pub use traffic::Measurements;
 pub(crate) use traffic::{Access, Grouping, Phase, Traffic};
 pub(crate) use trends::Condition;
 pub use trends::Trends;
-pub(crate) use vitals::DiskHang;
-pub use vitals::{Heard, MemoryUse, Vitals};
 pub(crate) use watch_backlog::BacklogShare;
 pub use watch_backlog::WatchBacklog;
 

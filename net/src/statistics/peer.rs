@@ -4,7 +4,7 @@ use quorra_core::raft::{self, Index};
 use quorra_core::time::{Duration, Instant};
 
 use super::histogram::{Histogram, doubling};
-use super::vitals::Heard;
+use super::member_stats::Heard;
 
 /// 100 us to 3.3 s (etcd).
 static ROUND_TRIPS: [u64; 16] = doubling(100_000);

@@ -30,7 +30,7 @@ pub(super) const ALARMS: [(i32, Kind); 2] =
 /// The replicated state beside the stores.
 #[derive(Clone, Default)]
 pub(super) struct Admin {
-    pub(super) rights: rights::Model,
+    pub(super) v3_auth: rights::Model,
     pub(super) alarms: BTreeSet<Alarm>,
     pub(super) limits: BTreeMap<String, Limit>,
 }
@@ -39,7 +39,7 @@ impl Admin {
     /// Applies a command that has already been authorized.
     pub(super) fn apply(&mut self, body: &Body) -> Result<(), Refusal> {
         match body {
-            Body::V3Auth(change) => return self.rights.apply(change),
+            Body::V3Auth(change) => return self.v3_auth.apply(change),
             Body::Alarm(alarm::Change::Raise(alarm)) => _ = self.alarms.insert(*alarm),
             Body::Alarm(alarm::Change::Disarm(alarm)) => _ = self.alarms.remove(alarm),
             Body::ClientLimit(client_limits::Change { identity, limit }) => {
@@ -59,11 +59,11 @@ impl Admin {
     }
 
     pub(super) fn check_password(&self, login: &proto::AuthenticateRequest) -> Result<(), Refusal> {
-        let rules = &self.rights.rules;
+        let rules = &self.v3_auth.rules;
         if rules.enabled && rules.users.get(&login.name).is_some_and(|(hash, _)| hash.is_none()) {
             return Err(Refusal::NoPassword);
         }
-        self.rights.authenticate(&login.name, &hash(&login.password))
+        self.v3_auth.authenticate(&login.name, &hash(&login.password))
     }
 }
 
@@ -172,7 +172,7 @@ impl Request {
     }
 
     pub(super) fn needs(&self, caller: &Caller, admin: &Admin) -> Vec<Need> {
-        let user = caller.name().and_then(|name| admin.rights.rules.users.get(name));
+        let user = caller.name().and_then(|name| admin.v3_auth.rules.users.get(name));
         match self {
             Self::Status => Vec::new(),
             Self::GetUser(get) if caller.name() == Some(&get.name) => Vec::new(),

@@ -23,20 +23,20 @@ impl Oracle<'_> {
             Request::LogIn(login) => self.check_login(login, &response.unary()?),
             Request::Status => self.show(response.unary()?, |admin, header| {
                 let (enabled, auth_revision) =
-                    (admin.rights.rules.enabled, admin.rights.revision());
+                    (admin.v3_auth.rules.enabled, admin.v3_auth.revision());
                 Ok(proto::AuthStatusResponse { header, enabled, auth_revision })
             }),
             Request::GetUser(get) => self.show(response.unary()?, |admin, header| {
-                let user = admin.rights.rules.users.get(&get.name).ok_or(Refusal::NoSuchUser)?;
+                let user = admin.v3_auth.rules.users.get(&get.name).ok_or(Refusal::NoSuchUser)?;
                 Ok(proto::AuthUserGetResponse { header, roles: user.1.iter().cloned().collect() })
             }),
             Request::ListUsers => self.show(response.unary()?, |admin, header| {
-                let users = admin.rights.rules.users.keys().cloned().collect();
+                let users = admin.v3_auth.rules.users.keys().cloned().collect();
                 Ok(proto::AuthUserListResponse { header, users })
             }),
             Request::GetRole(get) => self.check_role(&get.role, response.unary()?),
             Request::ListRoles => self.show(response.unary()?, |admin, header| {
-                let roles = admin.rights.rules.roles.keys().cloned().collect();
+                let roles = admin.v3_auth.rules.roles.keys().cloned().collect();
                 Ok(proto::AuthRoleListResponse { header, roles })
             }),
             Request::Alarm(request) => self.show(response.unary()?, |admin, header| {
@@ -93,7 +93,7 @@ impl Oracle<'_> {
             let verdict = state.admin.check_password(login);
             was_right |= verdict.is_ok();
             let token = match read_jwt(text) {
-                Some((.., signed)) => jwt(&login.name, state.admin.rights.revision(), signed),
+                Some((.., signed)) => jwt(&login.name, state.admin.v3_auth.revision(), signed),
                 None if entry.is_some_and(|it| it.state == position) => text.to_owned(),
                 None => "the token of a login entry".into(),
             };
@@ -118,7 +118,7 @@ impl Oracle<'_> {
             perm.sort_by_key(|it| (it.key.clone(), it.range_end.clone()));
         }
         self.show(received, |admin, header| {
-            let granted = admin.rights.rules.roles.get(role).ok_or(Refusal::NoSuchRole)?;
+            let granted = admin.v3_auth.rules.roles.get(role).ok_or(Refusal::NoSuchRole)?;
             let everything = BTreeMap::from([(("".into(), "\0".into()), Access::ReadWrite)]);
             let shown = if role == ROOT { &everything } else { granted };
             let perm = shown.iter().map(|((key, end), access)| proto::Permission {

@@ -119,12 +119,12 @@ impl Session<'_> {
     }
 
     pub(super) fn is_enabled(&self) -> bool {
-        self.world.checker.ledger.newest().admin.rights.rules.enabled
+        self.world.checker.ledger.newest().admin.v3_auth.rules.enabled
     }
 
     /// A login with the user's current password, if clients know it.
     pub(super) fn login_of(&self, user: &str) -> Option<Request> {
-        let (hash, _) = self.world.checker.ledger.newest().admin.rights.rules.users.get(user)?;
+        let (hash, _) = self.world.checker.ledger.newest().admin.v3_auth.rules.users.get(user)?;
         let password = self.world.generator.passwords.get(&hash.as_ref()?.0)?.clone();
         Some(Request::LogIn(proto::AuthenticateRequest { name: user.into(), password }))
     }
@@ -152,10 +152,10 @@ impl Session<'_> {
             let credential =
                 Credential { token: checker.tokens.newest(user), ..Default::default() };
             let callers = checker.tokens.identify(credential, &state, now);
-            let revision = state.admin.rights.revision();
+            let revision = state.admin.v3_auth.revision();
             let is_current =
                 |it: &_| matches!(it, Ok(Caller::User { revision: own, .. }) if *own == revision);
-            !state.admin.rights.rules.enabled || callers.iter().all(is_current)
+            !state.admin.v3_auth.rules.enabled || callers.iter().all(is_current)
         };
         let logins = USERS.iter().filter(|user| !is_valid(user)).filter_map(|it| self.login_of(it));
         for login in Vec::from_iter(logins) {
@@ -241,7 +241,7 @@ impl Session<'_> {
     /// Draws a request to revoke a permission, usually one that the role has.
     fn draw_revocation(&mut self) -> proto::AuthRoleRevokePermissionRequest {
         let mut request: proto::AuthRoleRevokePermissionRequest = self.draw();
-        let roles = &self.world.checker.ledger.newest().admin.rights.rules.roles;
+        let roles = &self.world.checker.ledger.newest().admin.v3_auth.rules.roles;
         let granted = Vec::from_iter(roles.get(&request.role).into_iter().flat_map(|it| it.keys()));
         if !granted.is_empty() && self.world.chance.per_mille(800) {
             (request.key, request.range_end) = self.world.chance.pick(&granted).clone();

@@ -188,11 +188,11 @@ impl Checker {
                 self.leases.on_checkpoints(batch, proposed, self.ledger.now)?;
             }
             Body::V3Login { user, mark, letters } => {
-                let rights = &mut Rc::make_mut(&mut state.admin).rights;
-                let hash = rights.rules.users.get(user).and_then(|(hash, _)| hash.clone());
-                if rights.rules.enabled && (User { hash, roles: Vec::new() }).mark() == *mark {
+                let v3_auth = &mut Rc::make_mut(&mut state.admin).v3_auth;
+                let hash = v3_auth.rules.users.get(user).and_then(|(hash, _)| hash.clone());
+                if v3_auth.rules.enabled && (User { hash, roles: Vec::new() }).mark() == *mark {
                     let (index, time) = (Index(state.index), self.ledger.now);
-                    rights.logins.insert(index, user.clone());
+                    v3_auth.logins.insert(index, user.clone());
                     let login =
                         Login { user: user.clone(), index, time, state: self.ledger.states.len() };
                     self.tokens.logins.insert(format!("{letters}.{index}"), login);
@@ -235,7 +235,7 @@ impl Checker {
             &Body::LeaseGrant { lease, ttl } => self.grant(state, lease.0, ttl),
             Body::LeaseRevoke { lease, expired: None } => self.revoke(state, lease.0),
             Body::V3(write) => {
-                let Some(op) = contest_write(write, &state.v3) else { return false };
+                let Some(op) = concurrency_write(write, &state.v3) else { return false };
                 if let Ok(response) = Rc::make_mut(&mut state.v3).execute(&op) {
                     self.counters.on_v3_write(&response);
                 }
@@ -264,7 +264,7 @@ impl Checker {
 
 /// The model's operation for a `Lock` or `Election` command, which changes at most one key, possibly on
 /// the condition of its revision.
-fn contest_write(write: &Write, store: &Store) -> Option<proto::RequestOpKind> {
+fn concurrency_write(write: &Write, store: &Store) -> Option<proto::RequestOpKind> {
     let first = match write {
         Write::DeleteRange(delete) => Some(Op::DeleteRange(delete.clone())),
         Write::Txn(txn) => {

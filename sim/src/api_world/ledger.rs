@@ -65,7 +65,7 @@ impl Ledger {
     /// Whether users, roles or the auth setting have changed since a request was sent.
     pub(super) fn have_rules_changed(&self, sent: Sent) -> bool {
         let rules =
-            |state: &State| (state.admin.rights.rules.enabled, state.admin.rights.revision());
+            |state: &State| (state.admin.v3_auth.rules.enabled, state.admin.v3_auth.revision());
         rules(&self.states[sent.state]) != rules(self.newest())
     }
 

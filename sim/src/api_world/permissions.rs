@@ -22,7 +22,7 @@ pub(super) fn is_denial(text: &str) -> bool {
 
 impl State {
     pub(super) fn judge(&self, caller: &Caller, needs: &[Need]) -> Result<(), Refusal> {
-        self.admin.rights.judge_with(caller, needs, |lease| self.v3.attached(lease.0))
+        self.admin.v3_auth.judge_with(caller, needs, |lease| self.v3.attached(lease.0))
     }
 }
 
@@ -51,7 +51,7 @@ impl Request {
     }
 
     pub(super) fn authorize(&self, caller: &Caller, state: &State) -> Result<(), Refusal> {
-        if !state.admin.rights.rules.enabled {
+        if !state.admin.v3_auth.rules.enabled {
             return Ok(());
         }
         let readable = |id: &i64| Need::Lease(LeaseId(*id), Access::Read);
@@ -124,7 +124,7 @@ impl Asking<'_> {
 
     /// Whether authentication has been enabled all the time since a request was sent.
     pub(super) fn is_enabled_since(self, sent: Sent) -> bool {
-        self.ledger.since(sent).iter().all(|state| state.admin.rights.rules.enabled)
+        self.ledger.since(sent).iter().all(|state| state.admin.v3_auth.rules.enabled)
     }
 }
 

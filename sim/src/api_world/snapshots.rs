@@ -59,7 +59,7 @@ fn compare(restored: &Restored, state: &State, has_v2: bool) -> Verdict {
     one_of(&restored.authorships, [origins.collect()])?;
     let leases = restored.leases.iter().map(|lease| lease.0);
     one_of(&Vec::from_iter(leases), [store.leases.keys().copied().collect()])?;
-    one_of(&&restored.rules, [&state.admin.rights.rules])?;
+    one_of(&&restored.rules, [&state.admin.v3_auth.rules])?;
 
     let all = Get { path: Path::root(), recursive: true, sorted: true };
     if !has_v2 {

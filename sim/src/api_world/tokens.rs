@@ -126,24 +126,24 @@ impl Tokens {
         state: &State,
         now: u64,
     ) -> Vec<Result<Caller, Refusal>> {
-        let rights = &state.admin.rights;
+        let v3_auth = &state.admin.v3_auth;
         let user =
             |name: &str, revision| Ok(Caller::User { name: name.to_owned().into(), revision });
         let Some(token) = credential.token.map(|token| &self.issued[token]) else {
-            let named = credential.certificate.map(|name| user(name, rights.revision()));
+            let named = credential.certificate.map(|name| user(name, v3_auth.revision()));
             // While authentication is disabled, the member reads the certificate only for some
             // requests.
-            let is_unasked = named.is_none() || !rights.rules.enabled;
+            let is_unasked = named.is_none() || !v3_auth.rules.enabled;
             return named.into_iter().chain(is_unasked.then_some(Ok(Caller::Nobody))).collect();
         };
-        let is_known = |index| index > self.forgotten && rights.logins.contains_key(&index);
+        let is_known = |index| index > self.forgotten && v3_auth.logins.contains_key(&index);
         let expired = (now >= token.valid_until).then_some(Err(Refusal::UnknownToken));
         let valid = |revision| [user(&token.user, revision)].into_iter().chain(expired).collect();
         match token.proof {
-            _ if !rights.rules.enabled => vec![Ok(Caller::Nobody)],
+            _ if !v3_auth.rules.enabled => vec![Ok(Caller::Nobody)],
             _ if credential.is_expired => vec![Err(Refusal::UnknownToken)],
             Proof::Signed(revision) => valid(revision),
-            Proof::Login(index) if is_known(index) => valid(rights.revision()),
+            Proof::Login(index) if is_known(index) => valid(v3_auth.revision()),
             Proof::Login(_) | Proof::Forged => vec![Err(Refusal::UnknownToken)],
         }
     }

@@ -207,7 +207,7 @@ impl WatchStream {
     }
 
     fn is_permitted(&self, watch: &Watch, state: &State) -> bool {
-        !state.admin.rights.rules.enabled || self.authorize(watch, state).contains(&Ok(()))
+        !state.admin.v3_auth.rules.enabled || self.authorize(watch, state).contains(&Ok(()))
     }
 
     /// Checks the cancellation of a watch whose user may no longer read its keys.

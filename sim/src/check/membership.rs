@@ -26,7 +26,7 @@ type Roster = BTreeSet<(MemberId, bool)>;
 pub struct Membership {
     model: Model,
     /// The v2 auth state, which authorizes membership changes.
-    rights: auth::Model,
+    v2_auth: auth::Model,
     /// The last index of the ledger that has been processed.
     followed: Index,
     /// The members from each index on.
@@ -52,9 +52,9 @@ impl Membership {
             let claim = Claim::decode(&user);
             // Permissions are checked at apply time: the caller may have lost them since the proposal.
             let is_permitted =
-                Caller::decode(&user) == Caller::Member || self.rights.administers(claim.as_ref());
+                Caller::decode(&user) == Caller::Member || self.v2_auth.administers(claim.as_ref());
             if let Body::V2Auth(change) = &body {
-                let _outcome = self.rights.apply(claim.as_ref(), change);
+                let _outcome = self.v2_auth.apply(claim.as_ref(), change);
             }
             if let Body::Membership(change) = &body
                 && is_permitted

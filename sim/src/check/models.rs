@@ -23,7 +23,7 @@ pub(super) struct Models {
     pub(super) v2: model::v2::Model,
     members: model::members::Model,
     pub(super) auth: model::auth::Model,
-    pub(super) rights: model::rights::Model,
+    pub(super) v3_auth: model::rights::Model,
     alarms: BTreeSet<Alarm>,
     pub(super) clock: WallTime,
 }
@@ -44,8 +44,8 @@ impl Models {
         bootstrap.iter().for_each(|_| v2.touch());
         let members = model::members::Model::new(bootstrap);
         let (auth, v3) = (model::auth::Model::default(), model::v3::Model::default());
-        let (rights, alarms) = (model::rights::Model::default(), BTreeSet::new());
-        Self { v3, v2, members, auth, rights, alarms, clock: WallTime::default() }
+        let (v3_auth, alarms) = (model::rights::Model::default(), BTreeSet::new());
+        Self { v3, v2, members, auth, v3_auth, alarms, clock: WallTime::default() }
     }
 
     pub(super) fn denied(&self) -> v2::Error {
@@ -80,13 +80,13 @@ impl Models {
             return None;
         }
         let needs = model::rights::needs(&command.body);
-        if let Err(refusal) = self.rights.judge(&Caller::decode(&command.user), &needs, &self.v3) {
+        if let Err(refusal) = self.v3_auth.judge(&Caller::decode(&command.user), &needs, &self.v3) {
             return Some(Err(v3::Error::Auth(refusal)));
         }
         Some(match &command.body {
             Body::V3(write) => self.v3.apply(write).map(Some),
             Body::V3Auth(change) => {
-                self.rights.apply(change).map(|()| None).map_err(v3::Error::Auth)
+                self.v3_auth.apply(change).map(|()| None).map_err(v3::Error::Auth)
             }
             Body::LeaseGrant { lease, .. } if self.v3.granted_at(*lease).is_some() => {
                 Err(v3::Error::LeaseExists)
@@ -149,7 +149,7 @@ impl Models {
             }
             Body::V3Login { user, .. } => {
                 // Recording a rejected login is harmless: no client receives its token.
-                self.rights.logins.insert(at, user.clone());
+                self.v3_auth.logins.insert(at, user.clone());
                 None
             }
             Body::V2Sync

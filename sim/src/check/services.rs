@@ -133,10 +133,10 @@ pub(crate) fn check_restored(
         state.apply(entry.index, command);
         while expires && state.models.v2.expire(state.models.clock).is_some() {}
     }
-    let Models { rights, v3, v2, .. } = &state.models;
+    let Models { v3_auth, v3, v2, .. } = &state.models;
     let part = Restored::of(index, restored).difference(
         (v3, &state.past, &state.authorships),
-        &rights.rules,
+        &v3_auth.rules,
         v2,
     );
     Rule::ExactRestore.require(part.is_none(), || {
@@ -182,7 +182,7 @@ impl State {
         if !(seen.first..=seen.last).contains(&self.index) {
             return false;
         }
-        let token = seen.token.as_deref().filter(|_| self.models.rights.rules.enabled);
+        let token = seen.token.as_deref().filter(|_| self.models.v3_auth.rules.enabled);
         let caller = token.map_or(Some(Caller::Nobody), |token| self.identify(token));
         if let Told::Refused(Error::Auth(Refusal::UnknownToken)) = seen.told {
             let is_lost =
@@ -208,7 +208,7 @@ impl State {
     /// Whether this state gives the answer without an entry of the call's own.
     fn explains_now(&self, pending: &mut Pending<'_>) -> bool {
         let seen = pending.seen;
-        let Models { rights, v3, v2, .. } = &self.models;
+        let Models { v3_auth, v3, v2, .. } = &self.models;
         let needs = needs_of(&seen.ask);
         let is_judged = |judgement| {
             pending.callers.iter().any(|caller| match (caller, &seen.ask, &seen.told) {
@@ -218,45 +218,47 @@ impl State {
                     Ask::Watch(_),
                     Told::At(_) | Told::Refused(Error::Auth(Refusal::NotPermitted)),
                 ) => {
-                    let caller = Caller::User { name: name.clone(), revision: rights.revision() };
-                    rights.judge(&caller, &needs, v3) == judgement
+                    let caller = Caller::User { name: name.clone(), revision: v3_auth.revision() };
+                    v3_auth.judge(&caller, &needs, v3) == judgement
                 }
-                (_, _, Told::Keys(None)) => rights.judge(caller, &[Need::Name], v3) == judgement,
-                _ => rights.judge(caller, &needs, v3) == judgement,
+                (_, _, Told::Keys(None)) => v3_auth.judge(caller, &[Need::Name], v3) == judgement,
+                _ => v3_auth.judge(caller, &needs, v3) == judgement,
             })
         };
         match (&seen.ask, &seen.told) {
             (Ask::LogIn { user, password }, told) => self.explains_login(user, password, told),
             // The auth state changed between the request and the start of the snapshot.
             (Ask::Snapshot, Told::Refused(Error::Auth(Refusal::OldRevision))) => {
-                rights.rules.enabled && self.rules_changed > seen.first
+                v3_auth.rules.enabled && self.rules_changed > seen.first
             }
             (_, Told::Refused(Error::Auth(refusal))) => is_judged(Err(*refusal)),
             _ if !is_judged(Ok(())) => false,
             (_, Told::Restored(restored)) if restored.index == self.index => {
                 pending.difference =
-                    restored.difference((v3, &self.past, &self.authorships), &rights.rules, v2);
+                    restored.difference((v3, &self.past, &self.authorships), &v3_auth.rules, v2);
                 pending.difference.is_none()
             }
-            (ask, told) => self.explains_read(ask, told) || self.explains_contest(ask, told),
+            (ask, told) => {
+                self.explains_read(ask, told) || self.explains_concurrency_call(ask, told)
+            }
         }
     }
 
     /// The user that a token belongs to. `None` if the token is invalid.
     fn identify(&self, token: &str) -> Option<Caller> {
-        let rights = &self.models.rights;
+        let v3_auth = &self.models.v3_auth;
         let (name, revision) = match token.split_once('@') {
             Some((name, revision)) => (name, revision.parse().ok()?),
-            None => (rights.logins.get(&login_of(token)?)?.as_str(), rights.revision()),
+            None => (v3_auth.logins.get(&login_of(token)?)?.as_str(), v3_auth.revision()),
         };
         Some(Caller::User { name: name.to_owned().into(), revision })
     }
 
     fn explains_login(&self, user: &'static str, password: &str, told: &Told) -> bool {
-        let rights = &self.models.rights;
-        match (rights.authenticate(user, &hash(password)), told) {
+        let v3_auth = &self.models.v3_auth;
+        match (v3_auth.authenticate(user, &hash(password)), told) {
             (Ok(()), Told::Token(token)) => {
-                let caller = Caller::User { name: user.into(), revision: rights.revision() };
+                let caller = Caller::User { name: user.into(), revision: v3_auth.revision() };
                 self.identify(token) == Some(caller)
                     && login_of(token).is_none_or(|login| login == self.index)
             }
@@ -288,7 +290,7 @@ impl State {
         }
     }
 
-    fn explains_contest(&self, ask: &Ask, told: &Told) -> bool {
+    fn explains_concurrency_call(&self, ask: &Ask, told: &Told) -> bool {
         let (queues, now) = (&self.queues, self.models.v3.revision());
         match (ask, told) {
             (Ask::Lock(who) | Ask::Fenced(who), Told::At(at)) => {

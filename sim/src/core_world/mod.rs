@@ -21,7 +21,7 @@ mod effects;
 mod event;
 mod failover;
 mod figure_8;
-mod finale;
+mod final_checks;
 mod flood;
 mod limits;
 pub(crate) mod member;

@@ -9,7 +9,7 @@
 mod administrator;
 mod client;
 mod errands;
-mod finale;
+mod final_checks;
 mod forger;
 mod hostile;
 mod leases;

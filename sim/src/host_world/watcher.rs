@@ -349,7 +349,7 @@ pub(super) fn check(records: &[Record], events: &[Event], window: u64) -> Result
 ///
 /// # Errors
 /// If a caller received an event without permission, or was denied despite having permission.
-pub(super) fn check_rights(records: &[Record], rules: &[(u64, Model)]) -> Verdict {
+pub(super) fn check_permissions(records: &[Record], rules: &[(u64, Model)]) -> Verdict {
     for record in records {
         let (claim, path) = (record.claim.as_ref(), record.watch.path.as_bytes());
         let is_closed = |rules: &Model| !rules.permits(claim, path, Access::Read);
@@ -427,12 +427,18 @@ mod tests {
             closed.apply(Some(&root), &change).1.expect("a change that can be made");
         }
         let rules = [(0, Model::default()), (5, closed)];
-        let check = |heard: &[(u64, &str)]| check_rights(&[record(heard)], &rules).is_ok();
+        let check = |heard: &[(u64, &str)]| check_permissions(&[record(heard)], &rules).is_ok();
         assert!(check(&[(4, "/a/x")]), "a guest could read it then");
         assert!(!check(&[(4, "/a/x"), (6, "/a/x")]));
         let refused = |at| [Record { refused: Some(at), ..record(&[]) }];
-        assert!(check_rights(&refused((3, 5)), &rules).is_ok(), "a guest could not read it at 5");
-        assert!(check_rights(&refused((3, 4)), &rules).is_err(), "everybody could read it then");
+        assert!(
+            check_permissions(&refused((3, 5)), &rules).is_ok(),
+            "a guest could not read it at 5"
+        );
+        assert!(
+            check_permissions(&refused((3, 4)), &rules).is_err(),
+            "everybody could read it then"
+        );
     }
 
     /// Bob's watch begins before authentication is enabled, so he is never authenticated. The check
@@ -450,7 +456,7 @@ mod tests {
             let caller = Caller::User("bob".into());
             let claim = Some(Claim { caller, slash: false, recursive: true });
             let record = Record { claim, registered: Some(registered), ..record(&[(6, "/a/x")]) };
-            check_rights(&[record], &rules).is_ok()
+            check_permissions(&[record], &rules).is_ok()
         };
         assert!(check(4));
         assert!(!check(5), "he said who he is, and has no role");

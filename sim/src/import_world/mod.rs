@@ -10,13 +10,13 @@
 //! | `importer` | runs `quorra_net::procedures::import` as a madsim task on each importing member |
 //! | `clients` | write, read and hold a lock, on both sides |
 //! | `operator` | acts at any step while faults strike |
-//! | `finale` | follows the runbook after the faults, or replaces the source |
+//! | `final_checks` | follows the runbook after the faults, or replaces the source |
 //! | `checker` | the rules |
 
 mod checker;
 mod clients;
 mod clusters;
-mod finale;
+mod final_checks;
 mod importer;
 mod losses;
 mod operator;

@@ -9,12 +9,12 @@
 //! for each command.
 //!
 //! A run has two phases. First the `operator` acts carelessly while faults strike. Then the faults end,
-//! and the `finale` follows the runbooks, which must lead to a complete cluster.
+//! and `final_checks` follows the runbooks, which must lead to a complete cluster.
 
 mod availability;
 mod clients;
 mod commands;
-mod finale;
+mod final_checks;
 pub(crate) mod intent;
 mod late_restores;
 mod ledger;

@@ -35,7 +35,7 @@ pub(crate) struct Leases {
     clock: Option<LeaseClock>,
     /// Valid only while `clock` is present.
     checkpoints: LeaseCheckpoints,
-    questions: Questions,
+    forwarded: ForwardedRequests,
     revocations: Revocations,
     pub(crate) kept: LeasesKept,
     pub(crate) handover: LeaseHandover,
@@ -53,9 +53,9 @@ pub struct LeasesKept {
 impl Leases {
     pub(crate) fn new(options: &Options, member: MemberId) -> Self {
         let names = Names { seed: options.seed, member, start: options.incarnation, count: 0 };
-        let questions = Questions::new(options.incarnation);
+        let forwarded = ForwardedRequests::new(options.incarnation);
         let (checkpoints, revocations, kept, handover) = Default::default();
-        Self { names, clock: None, checkpoints, questions, revocations, kept, handover }
+        Self { names, clock: None, checkpoints, forwarded, revocations, kept, handover }
     }
 
     /// If it is a renewal, restarts its lease's time. That promises nothing until a round confirms it.
@@ -85,28 +85,28 @@ impl Leases {
         }
         let clock = self.clock.as_ref().and_then(LeaseClock::deadline);
         let checkpoints = self.checkpoints.deadline().filter(|_| self.clock.is_some());
-        Instant::earliest(&[clock, checkpoints, self.questions.deadline()])
+        Instant::earliest(&[clock, checkpoints, self.forwarded.deadline()])
     }
 
     /// The number of requests that wait for the leader.
     pub(crate) fn waiting(&self) -> usize {
-        self.questions.waiting.len()
+        self.forwarded.waiting.len()
     }
 
     /// Takes the requests whose deadline has passed.
     pub(crate) fn expire(&mut self, now: Instant) -> Vec<Pending> {
-        let waiting = &mut self.questions.waiting;
+        let waiting = &mut self.forwarded.waiting;
         waiting.extract_if(.., |_, read| read.deadline <= now).map(|(_, read)| read).collect()
     }
 
     /// Takes all waiting requests, at shutdown.
     pub(crate) fn drain(&mut self) -> impl Iterator<Item = Pending> + use<> {
-        core::mem::take(&mut self.questions.waiting).into_values()
+        core::mem::take(&mut self.forwarded.waiting).into_values()
     }
 
     /// Marks all waiting requests for resending, because the leader has changed or messages may be lost.
     pub(crate) fn ask_again(&mut self) {
-        self.questions.unsent = self.questions.waiting.keys().copied().collect();
+        self.forwarded.unsent = self.forwarded.waiting.keys().copied().collect();
     }
 }
 
@@ -142,13 +142,13 @@ impl Names {
 ///
 /// # Invariants
 /// - The requests in `unsent` still have to be sent to the current leader.
-struct Questions {
+struct ForwardedRequests {
     waiting: BTreeMap<u64, Pending>,
     unsent: BTreeSet<u64>,
     next: u64,
 }
 
-impl Questions {
+impl ForwardedRequests {
     /// See `Reads::new`.
     fn new(incarnation: Incarnation) -> Self {
         Self { waiting: BTreeMap::new(), unsent: BTreeSet::new(), next: incarnation.0 << 40 }
@@ -193,7 +193,7 @@ impl Replica {
             self.leases.extend(&read, self.machine.state().v3());
             self.reads.gather(read);
         } else if matches!(read.asked_by, AskedBy::Client(_)) {
-            self.leases.questions.add(read);
+            self.leases.forwarded.add(read);
         }
     }
 
@@ -214,24 +214,24 @@ impl Replica {
         time: Option<LeaseTime>,
         effects: &mut Effects,
     ) {
-        if let Some(read) = self.leases.questions.waiting.remove(&number) {
-            self.leases.questions.unsent.remove(&number);
+        if let Some(read) = self.leases.forwarded.waiting.remove(&number) {
+            self.leases.forwarded.unsent.remove(&number);
             self.answer_to(read.asked_by, Ok(Response::Lease(time)), effects);
         }
     }
 
     /// Forwards the unsent lease requests, once a leader is known and connected.
     pub(crate) fn send_lease_questions(&mut self, effects: &mut Effects) {
-        let questions = &mut self.leases.questions;
-        let Some(leader) = self.raft.leader().filter(|_| !questions.unsent.is_empty()) else {
+        let forwarded = &mut self.leases.forwarded;
+        let Some(leader) = self.raft.leader().filter(|_| !forwarded.unsent.is_empty()) else {
             return;
         };
         if leader != self.member && !self.peers.is_connected(leader) {
             return;
         }
-        for number in core::mem::take(&mut questions.unsent) {
+        for number in core::mem::take(&mut forwarded.unsent) {
             // The request may have timed out.
-            let Some(read) = questions.waiting.remove(&number) else { continue };
+            let Some(read) = forwarded.waiting.remove(&number) else { continue };
             if leader == self.member {
                 self.reads.gather(read);
                 continue;
@@ -240,7 +240,7 @@ impl Replica {
                 let question = Message::LeaseQuestion { number, lease, renews };
                 effects.push(Effect::Send(leader, question));
             }
-            questions.waiting.insert(number, read);
+            forwarded.waiting.insert(number, read);
         }
     }
 
@@ -307,7 +307,7 @@ impl Replica {
         // While the source of an import is watched, it may have promised more than the last leader knew.
         let inherits = self.leases.handover.is_expected_in(term) && !self.state().watches_source();
         // The leases of an import belong to its source until it is finished.
-        if !self.has_duties() || self.state().is_importing() {
+        if !self.makes_periodic_proposals() || self.state().is_importing() {
             if let Some(clock) = self.leases.clock.take_if(|_| !Bug::OldLeaseClock.is_planted()) {
                 self.leases.handover.on_clock_stopped(now, term, clock);
             }

@@ -133,11 +133,11 @@ impl Replica {
         }
         let alarm = Alarm { kind: alarm::Kind::NoSpace, member: self.member };
         if self.machine.state().alarms().iter().any(|raised| raised == alarm) {
-            self.duties.alarm_raised();
+            self.periodic_proposals.alarm_raised();
             for (request, _) in core::mem::take(&mut self.alarming) {
                 self.reply(request, Err(Failure::NoSpace), effects);
             }
-        } else if self.duties.raises_alarm(self.now.monotonic) {
+        } else if self.periodic_proposals.raises_alarm(self.now.monotonic) {
             self.write_own(Body::Alarm(alarm::Change::Raise(alarm)), effects);
         }
     }

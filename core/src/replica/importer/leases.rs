@@ -85,7 +85,7 @@ impl SourceLeases {
     }
 
     /// The leases whose remaining time the driver should read next.
-    pub(super) fn questions(&self, state: &State) -> Vec<LeaseId> {
+    pub(super) fn leases_to_query(&self, state: &State) -> Vec<LeaseId> {
         let held = self.held.iter().copied().take(IMPORT_LEASES_PER_CHECK - SCAN);
         let scan = state.v3().leases(self.scanned).take(SCAN).map(|(id, _)| id);
         let is_wanted =

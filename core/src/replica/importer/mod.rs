@@ -291,7 +291,7 @@ impl Replica {
         };
         let checkpoint = if let Stage::Inspecting(file) = importer.stage { file } else { None };
         let is_finished = !state.is_importing();
-        let leases = if is_finished { importer.leases.questions(state) } else { Vec::new() };
+        let leases = if is_finished { importer.leases.leases_to_query(state) } else { Vec::new() };
         let (progress, watch) = (state.live_import().cloned(), state.source_watch().cloned());
         let copies = progress
             .as_ref()

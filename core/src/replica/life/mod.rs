@@ -1,10 +1,9 @@
-//! A member's lifecycle: startup (`recovery`, `origin`), background work (`duties`, `reports`, `compactor`,
+//! A member's lifecycle: startup (`recovery`, `origin`), background work (`periodic_proposals`, `reports`, `compactor`,
 //! `learners`), and shutdown (`ending`).
 
 pub(super) mod cluster_clock;
 pub(super) mod compactor;
 mod disagreements;
-pub(super) mod duties;
 pub(super) mod ending;
 mod joining;
 pub(super) mod learners;
@@ -12,6 +11,7 @@ pub(super) mod levels;
 pub(super) mod lineage;
 pub(super) mod origin;
 pub(super) mod peers;
+pub(super) mod periodic_proposals;
 pub(super) mod recovery;
 pub(super) mod repair;
 pub(super) mod reports;

@@ -14,7 +14,7 @@ use crate::limits::{CHECKPOINT_CHUNK_BYTES_MAX, SLICE_KEYS};
 use crate::raft::{Entry, EntryKind, Index, Position, Term};
 use crate::store::client_limits::ClientLimits;
 use crate::store::live_import::{Progress, SourceWatch};
-use crate::store::state::{Particulars, State};
+use crate::store::state::{ClusterMetadata, State};
 use crate::store::term_marks::TermMarks;
 use crate::store::{v2, v3};
 use crate::time::WallTime;
@@ -128,7 +128,7 @@ pub struct Loader {
 struct Head {
     at: Position,
     revision: i64,
-    particulars: Particulars,
+    metadata: ClusterMetadata,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -284,16 +284,16 @@ impl Loader {
         } else {
             v3.with_slices_of(self.slice_keys)
         });
-        let particulars = Particulars::read(reader, version)?;
-        self.head = Some(Head { at, revision, particulars });
+        let metadata = ClusterMetadata::read(reader, version)?;
+        self.head = Some(Head { at, revision, metadata });
         reader.end()
     }
 
     fn load_level(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
         let (level, is_v2_closed) = (Level::read(reader)?, reader.flag()?);
         if let Some(head) = &mut self.head {
-            head.particulars.level = level;
-            head.particulars.is_v2_closed = is_v2_closed;
+            head.metadata.level = level;
+            head.metadata.is_v2_closed = is_v2_closed;
         }
         reader.end()
     }
@@ -301,7 +301,7 @@ impl Loader {
     fn load_backup(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
         let record = crate::backup::Record::read(reader)?;
         if let Some(head) = &mut self.head {
-            head.particulars.backup = Some(record.into());
+            head.metadata.backup = Some(record.into());
         }
         reader.end()
     }
@@ -309,7 +309,7 @@ impl Loader {
     fn load_lineage(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
         let lineage = Lineage::read(reader)?;
         if let Some(head) = &mut self.head {
-            head.particulars.lineage = Some(lineage);
+            head.metadata.lineage = Some(lineage);
         }
         reader.end()
     }
@@ -317,7 +317,7 @@ impl Loader {
     fn load_term_marks(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
         let marks = TermMarks::read(reader)?;
         if let Some(head) = &mut self.head {
-            head.particulars.term_marks = marks;
+            head.metadata.term_marks = marks;
         }
         reader.end()
     }
@@ -325,7 +325,7 @@ impl Loader {
     fn load_auth(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
         let auth = v3::auth::record::read_all(reader)?;
         if let Some(head) = &mut self.head {
-            head.particulars.auth = Rc::new(auth);
+            head.metadata.auth = Rc::new(auth);
         }
         reader.end()
     }
@@ -333,7 +333,7 @@ impl Loader {
     fn load_client_limits(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
         let limits = ClientLimits::read(reader)?;
         if let Some(head) = &mut self.head {
-            head.particulars.client_limits = limits;
+            head.metadata.client_limits = limits;
         }
         reader.end()
     }
@@ -341,7 +341,7 @@ impl Loader {
     fn load_authors(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
         let authors = v3::Authors::read(reader)?;
         if let Some(head) = &mut self.head {
-            head.particulars.authors = Rc::new(authors);
+            head.metadata.authors = Rc::new(authors);
         }
         reader.end()
     }
@@ -350,8 +350,8 @@ impl Loader {
         let import = Progress::read(reader)?;
         let watch = (reader.remaining() > 0).then(|| SourceWatch::read(reader)).transpose()?;
         if let Some(head) = &mut self.head {
-            head.particulars.live_import = Some(import);
-            head.particulars.source_watch = watch.map(Rc::new);
+            head.metadata.live_import = Some(import);
+            head.metadata.source_watch = watch.map(Rc::new);
         }
         reader.end()
     }
@@ -397,9 +397,9 @@ impl Loader {
         if v3.keys() != trailer.keys {
             return Err(error("the snapshot is missing keys"));
         }
-        let Head { at, particulars, .. } = head;
+        let Head { at, metadata, .. } = head;
         let (v2, (v3, census)) = (v2.finish()?, v3.finish(self.slice_keys)?);
-        let state = State::restored((v2, v3), particulars, self.slice_keys);
+        let state = State::restored((v2, v3), metadata, self.slice_keys);
         if !self.is_set_aside && state.hash() != Some(trailer.hash) {
             return Err(error("the hash of the snapshot's state does not match"));
         }
@@ -447,5 +447,5 @@ pub fn summary(start: &[u8]) -> Result<Summary, DecodeError> {
     let mut loader = Loader { fed: start.into(), ..Loader::new(SLICE_KEYS) };
     loader.take_chunk(&mut Bytes::new())?.map(|header| loader.load(header)).transpose()?;
     let head = loader.head.ok_or(DecodeError { rule: "the snapshot has no header", offset: 0 })?;
-    Ok(Summary { at: head.at, stamp: head.particulars.stamp, revision: head.revision })
+    Ok(Summary { at: head.at, stamp: head.metadata.stamp, revision: head.revision })
 }

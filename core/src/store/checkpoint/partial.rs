@@ -14,7 +14,7 @@ use crate::format::Level;
 use crate::raft::{Index, Position, Term};
 use crate::salvage::Gaps;
 use crate::store::live_import::Progress;
-use crate::store::state::{Particulars, State};
+use crate::store::state::{ClusterMetadata, State};
 use crate::store::v2::auth::PasswordHash;
 use crate::store::v3::{Interval, Lease, LeaseId, Pair, fragment};
 use crate::store::{v2, v3};
@@ -23,7 +23,7 @@ use crate::store::{v2, v3};
 struct Collected {
     /// The last entry, the revision and the format version.
     header: Option<(Position, i64, u8)>,
-    particulars: Particulars,
+    metadata: ClusterMetadata,
     leases: Vec<(LeaseId, Lease)>,
     /// In the order of their keys, deleted ones included.
     pairs: Vec<Pair>,
@@ -65,15 +65,15 @@ impl Collected {
                 }
                 let (index, term) = (Index(content.u64()?), Term(content.u64()?));
                 let (revision, _compacted) = (content.i64()?, content.i64()?);
-                self.particulars = Particulars::read(content, version)?;
+                self.metadata = ClusterMetadata::read(content, version)?;
                 self.header = Some((Position { term, index }, revision, version));
             }
             kind::LEVEL => {
-                self.particulars.level = Level::read(content)?;
-                self.particulars.is_v2_closed = content.flag()?;
+                self.metadata.level = Level::read(content)?;
+                self.metadata.is_v2_closed = content.flag()?;
             }
-            kind::V3_AUTH => self.particulars.auth = Rc::new(v3::auth::record::read_all(content)?),
-            kind::IMPORT => self.particulars.live_import = Some(Progress::read(content)?),
+            kind::V3_AUTH => self.metadata.auth = Rc::new(v3::auth::record::read_all(content)?),
+            kind::IMPORT => self.metadata.live_import = Some(Progress::read(content)?),
             kind::LEASES => self.leases.extend(fragment::leases(content)?),
             kind::V3 | kind::V3_REST => self.add_keys(kind == kind::V3_REST, content)?,
             // After damage, past events may refer to lost ones.
@@ -101,7 +101,7 @@ impl Collected {
 
     fn lose(&mut self, sections: &RangeInclusive<Section>) {
         let gaps = &mut self.gaps;
-        gaps.lacks_v3_users |= sections.contains(&Section::Users) && self.particulars.auth.is_new();
+        gaps.lacks_v3_users |= sections.contains(&Section::Users) && self.metadata.auth.is_new();
         gaps.lacks_leases |= sections.contains(&Section::Leases);
         gaps.lacks_v2_keys |= sections.contains(&Section::V2);
         gaps.lacks_v2_users |= gaps.lacks_v2_keys && !self.v2.has_all_users();
@@ -113,7 +113,7 @@ impl Collected {
     }
 
     fn finish(self, slice_keys: usize) -> Option<(State, Gaps)> {
-        let Self { header, particulars, leases, mut pairs, missing_from, v2, mut gaps } = self;
+        let Self { header, metadata, leases, mut pairs, missing_from, v2, mut gaps } = self;
         gaps.missing.extend(missing_from.map(Interval::From));
         let newest = pairs.iter().map(|pair| pair.mod_revision).max();
         let revision = header.map(|(_, revision, _)| revision).or(newest)?;
@@ -131,7 +131,7 @@ impl Collected {
         let v2 = v2.finish_partial().ok().filter(|_| !gaps.lacks_v2_users);
         gaps.lacks_v2_users = v2.is_none();
         gaps.lacks_v2_keys |= v2.is_none();
-        Some((State::restored((v2.unwrap_or_default(), v3), particulars, slice_keys), gaps))
+        Some((State::restored((v2.unwrap_or_default(), v3), metadata, slice_keys), gaps))
     }
 }
 
@@ -149,7 +149,7 @@ pub(crate) fn lock(state: &mut State, gaps: &Gaps, root: &PasswordHash) {
         ] {
             auth.apply(&change).expect("there are no other users");
         }
-        state.particulars_mut().auth = Rc::new(auth);
+        state.metadata_mut().auth = Rc::new(auth);
     }
     if gaps.lacks_v2_users {
         use v2::auth::{Change, GUEST, Permissions, ROOT};

@@ -224,9 +224,9 @@ pub fn import<F: File>(
     let auth = Rc::new(auth::read_auth(&mut buckets)?);
     let (store, orphans) = store.finish(slice_keys).map_err(|error| damage(error.rule))?;
     let (level, authors) = (authorships.level, Rc::new(authorships.into_authors()));
-    let particulars =
-        state::Particulars { membership, alarms, auth, authors, level, ..Default::default() };
-    Ok((State::restored((v2, store), particulars, slice_keys), orphans))
+    let metadata =
+        state::ClusterMetadata { membership, alarms, auth, authors, level, ..Default::default() };
+    Ok((State::restored((v2, store), metadata, slice_keys), orphans))
 }
 
 /// Applies a write and returns whether it changed no key, for example because it was rejected. If the result

@@ -109,7 +109,7 @@ impl<'a> Replay<'a> {
                 let checkpoints: Vec<_> = leases.into_iter().map(checkpoint).collect();
                 self.state.v3_mut().checkpoint_leases(&checkpoints);
             }
-            Request::Alarm(change) => drop(self.state.particulars_mut().alarms.change(change)),
+            Request::Alarm(change) => drop(self.state.metadata_mut().alarms.change(change)),
         }
         Ok(())
     }
@@ -193,7 +193,7 @@ impl<'a> Replay<'a> {
             }
             return Ok(());
         }
-        match (Rc::make_mut(&mut self.state.particulars_mut().auth).apply(&change), change) {
+        match (Rc::make_mut(&mut self.state.metadata_mut().auth).apply(&change), change) {
             (Err(Refusal::TooLarge), _) => return Err(ReplayError::AuthTooLarge),
             (Ok(()), Change::AddRole(name)) => drop(self.roles.insert(name, StoredRole::default())),
             (Ok(()), Change::DeleteRole(name)) => drop(self.roles.remove(&name)),
@@ -218,7 +218,7 @@ impl<'a> Replay<'a> {
 
     fn update_role(&mut self, name: String) {
         let permissions = self.roles.get(&name).map(StoredRole::permissions).unwrap_or_default();
-        Rc::make_mut(&mut self.state.particulars_mut().auth).change_role(name, permissions);
+        Rc::make_mut(&mut self.state.metadata_mut().auth).change_role(name, permissions);
     }
 }
 

@@ -219,7 +219,7 @@ impl State {
     /// The live import that this cluster began with, if any.
     #[must_use]
     pub fn live_import(&self) -> Option<&Progress> {
-        self.particulars().live_import.as_ref()
+        self.metadata().live_import.as_ref()
     }
 
     /// Whether clients cannot write, because an import is not finished.
@@ -230,8 +230,8 @@ impl State {
 
     /// Makes the copy of an unfinished import an ordinary state, so that it can be restored.
     pub fn detach_import(&mut self) {
-        let particulars = self.particulars_mut();
-        (particulars.live_import, particulars.source_watch) = (None, None);
+        let metadata = self.metadata_mut();
+        (metadata.live_import, metadata.source_watch) = (None, None);
     }
 
     /// Whether an import may begin: the cluster has no data of either API.
@@ -253,14 +253,14 @@ impl State {
             _ => false,
         };
         if begins {
-            self.particulars_mut().live_import = Some(Progress::default());
+            self.metadata_mut().live_import = Some(Progress::default());
         }
-        let Some(mut import) = self.particulars_mut().live_import.take() else { return };
+        let Some(mut import) = self.metadata_mut().live_import.take() else { return };
         match (command, import.phase) {
             (Command::Begin(id), Phase::Loading | Phase::Following) => {
                 let is_partial = import.phase == Phase::Loading;
                 let new = || Rc::new(SourceWatch { id, is_partial, ..SourceWatch::default() });
-                self.particulars_mut().source_watch.get_or_insert_with(new);
+                self.metadata_mut().source_watch.get_or_insert_with(new);
             }
             (Command::WantReads(number), _) => {
                 self.change_watch(|watch| watch.reads_wanted = watch.reads_wanted.max(number));
@@ -299,11 +299,11 @@ impl State {
             }
             _ => {}
         }
-        self.particulars_mut().live_import = Some(import);
+        self.metadata_mut().live_import = Some(import);
     }
 
     fn change_watch(&mut self, change: impl FnOnce(&mut SourceWatch)) {
-        if let Some(watch) = &mut self.particulars_mut().source_watch {
+        if let Some(watch) = &mut self.metadata_mut().source_watch {
             change(Rc::make_mut(watch));
         }
     }
@@ -331,7 +331,7 @@ impl State {
             }
             (Step::Auth(bytes), _) => {
                 let auth = v3::auth::record::read_all(&mut Reader::new(bytes));
-                self.particulars_mut().auth = Rc::new(auth.map_err(|error| error.rule)?);
+                self.metadata_mut().auth = Rc::new(auth.map_err(|error| error.rule)?);
                 self.close_unused_v2();
             }
             (Step::Base(pairs), Loading) => self.v3_mut().adopt_base(&pairs)?,

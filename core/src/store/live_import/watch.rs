@@ -140,7 +140,7 @@ impl State {
     /// See [`SourceWatch`].
     #[must_use]
     pub fn source_watch(&self) -> Option<&SourceWatch> {
-        self.particulars().source_watch.as_deref()
+        self.metadata().source_watch.as_deref()
     }
 
     /// Whether an import has loaded only a part of the keys. Without an ID, only its phase says so.

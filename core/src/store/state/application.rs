@@ -41,7 +41,7 @@ impl State {
         if command::entry_kind(&command.body) != entry.kind {
             return Err(DecodeError { rule: "a command in an entry of another kind", offset: 0 });
         }
-        self.particulars.stamp = command.stamp;
+        self.metadata.stamp = command.stamp;
         if command.body.proves_client() {
             self.witnessed.client_write = Some(command.stamp);
         }
@@ -55,9 +55,9 @@ impl State {
             _ => 0,
         };
         if let Body::Publish { member, .. } = &command.body
-            && self.particulars.membership.members.contains_key(member)
+            && self.metadata.membership.members.contains_key(member)
         {
-            self.particulars.published_in.insert(*member, command.identity.incarnation);
+            self.metadata.published_in.insert(*member, command.identity.incarnation);
         }
         let lease = match &command.body {
             Body::LeaseGrant { lease, .. } | Body::LeaseRevoke { lease, .. } => Some(*lease),
@@ -67,12 +67,12 @@ impl State {
         let administered = command.body.is_administrative().then(|| Box::new(command.body.clone()));
         let outcome = self.carry_out(command.body, entry.index, &command.user);
         if self.level() >= Level::Four {
-            self.particulars.term_marks.record(entry);
+            self.metadata.term_marks.record(entry);
         }
         let administered = administered.filter(|_| outcome.took_effect());
         let directories = directories + self.v2.take_visited();
         let is_configuration = entry.kind == EntryKind::Configuration;
-        let configuration = is_configuration.then(|| self.particulars.membership.configuration());
+        let configuration = is_configuration.then(|| self.metadata.membership.configuration());
         let is_refused =
             matches!(outcome, Outcome::V3(Err(_)) | Outcome::Alarmed(_) | Outcome::Importing);
         let lease = lease.filter(|_| !is_refused);
@@ -149,16 +149,14 @@ impl State {
             }
             Body::V2(write) => Outcome::V2(self.v2.apply(&write, self.stamp())),
             Body::V2Auth(change) => Outcome::V2Auth(self.v2.change_auth(&change)),
-            Body::V3Auth(change) => match Rc::make_mut(&mut self.particulars.auth).apply(&change) {
+            Body::V3Auth(change) => match Rc::make_mut(&mut self.metadata.auth).apply(&change) {
                 Ok(()) => Outcome::V3Auth(v3::auth::Information::Done),
                 Err(refusal) => refused(refusal),
             },
-            Body::V3Login { user, mark, letters } => {
-                match self.particulars.auth.log_in(&user, mark) {
-                    Ok(()) => Outcome::V3Auth(v3::auth::Information::Token(token(&letters, at))),
-                    Err(refusal) => refused(refusal),
-                }
-            }
+            Body::V3Login { user, mark, letters } => match self.metadata.auth.log_in(&user, mark) {
+                Ok(()) => Outcome::V3Auth(v3::auth::Information::Token(token(&letters, at))),
+                Err(refusal) => refused(refusal),
+            },
             Body::V2Sync => {
                 self.expiring = Some(self.stamp());
                 self.expire();
@@ -170,18 +168,18 @@ impl State {
             }
             Body::ClusterVersion(version) => {
                 self.v2.touch_as(v2::Action::Set);
-                self.particulars.cluster_version = Some(version);
+                self.metadata.cluster_version = Some(version);
                 Outcome::Done
             }
             Body::ClusterKey(key) => {
-                if self.particulars.cluster_key.is_none() {
-                    self.particulars.cluster_key = Some(key);
+                if self.metadata.cluster_key.is_none() {
+                    self.metadata.cluster_key = Some(key);
                     self.witnessed.cluster_key = Some(self.stamp());
                 }
                 Outcome::Done
             }
             Body::Backup(record) => {
-                self.particulars.backup = record;
+                self.metadata.backup = record;
                 Outcome::Done
             }
             Body::Fork { id, last } => {
@@ -189,15 +187,15 @@ impl State {
                 Outcome::Done
             }
             Body::Alarm(change) => {
-                Outcome::Maintenance(Maintenance::Alarms(self.particulars.alarms.change(change)))
+                Outcome::Maintenance(Maintenance::Alarms(self.metadata.alarms.change(change)))
             }
-            Body::ClientLimit(change) => match self.particulars.client_limits.apply(change) {
+            Body::ClientLimit(change) => match self.metadata.client_limits.apply(change) {
                 true => Outcome::Done,
                 false => refused(v3::auth::Refusal::TooLarge),
             },
             Body::Downgrade(change) => {
-                let version = self.particulars.cluster_version.as_deref();
-                let changed = self.particulars.downgrade.change(version, change);
+                let version = self.metadata.cluster_version.as_deref();
+                let changed = self.metadata.downgrade.change(version, change);
                 Outcome::Maintenance(Maintenance::Downgrade(changed))
             }
             Body::FormatLevel(level) => {
@@ -219,13 +217,13 @@ impl State {
             let is_cluster = caller == v3::auth::Caller::Member;
             return if is_cluster { v3::Author::CLUSTER } else { v3::Author::NOBODY };
         };
-        let known = self.particulars.authors.find(name);
-        known.unwrap_or_else(|| Rc::make_mut(&mut self.particulars.authors).add(name))
+        let known = self.metadata.authors.find(name);
+        known.unwrap_or_else(|| Rc::make_mut(&mut self.metadata.authors).add(name))
     }
 
     /// Records a member's name and client URLs. As in etcd, this does nothing if the member was removed.
     fn publish(&mut self, member: MemberId, name: String, client_urls: Vec<String>) {
-        if let Some(member) = self.particulars.membership.members.get_mut(&member) {
+        if let Some(member) = self.metadata.membership.members.get_mut(&member) {
             member.name = name;
             member.client_urls = client_urls;
             self.v2.touch_as(v2::Action::Set);
@@ -242,12 +240,12 @@ impl State {
             Change::Update(..) | Change::Promote(_) => &[v2::Action::Update],
             Change::Remove(_) => &[v2::Action::Delete, v2::Action::Create],
         };
-        self.particulars.membership.change(change)?;
-        let members = &self.particulars.membership.members;
-        self.particulars.published_in.retain(|member, _| members.contains_key(member));
+        self.metadata.membership.change(change)?;
+        let members = &self.metadata.membership.members;
+        self.metadata.published_in.retain(|member, _| members.contains_key(member));
         for action in actions {
             self.v2.touch_as(*action);
         }
-        Ok(self.particulars.membership.members.values().cloned().collect())
+        Ok(self.metadata.membership.members.values().cloned().collect())
     }
 }

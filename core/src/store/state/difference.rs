@@ -4,7 +4,7 @@
 //! Each comparison destructures its type without `..`, so a new field does not compile until it is
 //! compared, or is named as not replicated.
 
-use super::{Particulars, State};
+use super::{ClusterMetadata, State};
 
 impl State {
     /// The first part in which two states differ. Neither may have unfinished writes.
@@ -13,14 +13,14 @@ impl State {
         let Self {
             v2,
             v3,
-            particulars,
+            metadata,
             expiring: _,
             next_work: _,
             slice_keys: _,
             is_placeholder: _,
             witnessed: _,
         } = self;
-        let Particulars {
+        let ClusterMetadata {
             membership,
             cluster_version,
             stamp,
@@ -38,8 +38,8 @@ impl State {
             live_import,
             source_watch,
             term_marks,
-        } = particulars;
-        let theirs = &other.particulars;
+        } = metadata;
+        let theirs = &other.metadata;
         first_difference([
             ("members", *membership == theirs.membership),
             ("cluster version", *cluster_version == theirs.cluster_version),

@@ -1,6 +1,6 @@
 //! Turns a state from a backup into the first state of a new cluster.
 
-use super::{Particulars, State};
+use super::{ClusterMetadata, State};
 use crate::backup::Record;
 use crate::format::Level;
 use crate::history::{Fork, HistoryId, Lineage};
@@ -13,13 +13,13 @@ impl State {
     /// are the restore point. Call it before [`Self::renew_cluster`], which does not know them.
     pub fn leave_history(&mut self, index: Index, revision: i64) {
         self.record_parent(index, revision, None);
-        self.particulars.cluster_key = None;
+        self.metadata.cluster_key = None;
     }
 
     /// The point that this state was restored or forced from. It is known before the history has an ID.
     #[must_use]
     pub fn parent(&self) -> Option<Fork> {
-        self.particulars.lineage.map(|lineage| lineage.parent)
+        self.metadata.lineage.map(|lineage| lineage.parent)
     }
 
     /// Applies `--force-new-cluster`: a history with this ID begins after the entry `last`.
@@ -30,7 +30,7 @@ impl State {
     fn record_parent(&mut self, index: Index, revision: i64, forced: Option<HistoryId>) {
         if let Some(history) = self.history().filter(|_| self.level() >= Level::Three) {
             let parent = Fork { id: history.id, index, revision };
-            self.particulars.lineage = Some(Lineage { parent, forced });
+            self.metadata.lineage = Some(Lineage { parent, forced });
         }
     }
 
@@ -38,7 +38,7 @@ impl State {
     /// their alarms and a downgrade.
     pub fn renew_cluster(&mut self, membership: Membership) {
         self.leave_history(Index(0), self.revision());
-        let Particulars {
+        let ClusterMetadata {
             client_limits,
             lineage,
             backup,
@@ -56,9 +56,9 @@ impl State {
             downgrade: _,
             source_watch: _,
             term_marks: _,
-        } = core::mem::take(&mut self.particulars);
+        } = core::mem::take(&mut self.metadata);
         let backup = backup.as_deref().and_then(Record::inherited).map(Into::into);
-        let kept = Particulars {
+        let kept = ClusterMetadata {
             client_limits,
             membership,
             lineage,
@@ -71,7 +71,7 @@ impl State {
             live_import,
             ..Default::default()
         };
-        self.particulars = kept;
+        self.metadata = kept;
     }
 
     /// Makes a later revision the current one, and compacts the history at it. The v3 keys are those of

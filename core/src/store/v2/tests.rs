@@ -1,8 +1,8 @@
 //! Tests the rules of `etcd-v2.md` row by row, and compares the store with a naive model.
 
+mod authorization;
 mod listing;
 mod model;
-mod rights;
 mod rules;
 mod watching;
 

@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use quorra_core::identity::ClusterId;
 use quorra_core::limits;
-use quorra_core::replica::{Header, Read, Reply, Request as Question, Response as Content};
+use quorra_core::replica::{Header, Read, Reply, Request as ReplicaRequest, Response as Content};
 use quorra_core::store::command;
 use quorra_core::store::v2::{Action, Event, Listing, Path};
 use quorra_core::time::{Duration, Instant, WallTime};
@@ -32,10 +32,10 @@ pub(super) fn begin(request: &Request, key: &[u8], view: View<'_>) -> Begun {
         return respond(method_not_allowed("HEAD,GET,PUT,POST,DELETE"));
     }
     match ask(request, key) {
-        Ok((question, kind)) => {
-            let method = counted_as(&request.method, &question);
+        Ok((replica_request, kind)) => {
+            let method = counted_as(&request.method, &replica_request);
             view.statistics.requests.keys[method as usize].received.count();
-            if let Some(response) = at_once(&question, view) {
+            if let Some(response) = at_once(&replica_request, view) {
                 view.statistics.requests.keys[method as usize].answered(200, Duration::ZERO);
                 return respond(response);
             }
@@ -43,15 +43,17 @@ pub(super) fn begin(request: &Request, key: &[u8], view: View<'_>) -> Begun {
                 view.statistics.requests.watches.count();
             }
             let exchange = KeysExchange { method, began: view.now.monotonic, kind };
-            (Outcome::Ask(Box::new(question)), Some(Box::new(exchange)))
+            (Outcome::Ask(Box::new(replica_request)), Some(Box::new(exchange)))
         }
         Err(refusal) => respond(refusal.response(view.replica.membership().cluster)),
     }
 }
 
 /// The fast path for the most common read, a local GET of one key, which needs no exchange.
-fn at_once(question: &Question, view: View<'_>) -> Option<Response> {
-    let Question::Read(Read::V2Get { get, quorum: false }) = question else { return None };
+fn at_once(replica_request: &ReplicaRequest, view: View<'_>) -> Option<Response> {
+    let ReplicaRequest::Read(Read::V2Get { get, quorum: false }) = replica_request else {
+        return None;
+    };
     if !view.replica.state().client_limits().is_empty() {
         return None;
     }
@@ -61,9 +63,14 @@ fn at_once(question: &Question, view: View<'_>) -> Option<Response> {
 }
 
 /// How the request is counted.
-fn counted_as(method: &Method, question: &Question) -> KeysMethod {
+fn counted_as(method: &Method, replica_request: &ReplicaRequest) -> KeysMethod {
     match method {
-        Method::Get if matches!(question, Question::Read(Read::V2Get { quorum: true, .. })) => {
+        Method::Get
+            if matches!(
+                replica_request,
+                ReplicaRequest::Read(Read::V2Get { quorum: true, .. })
+            ) =>
+        {
             KeysMethod::QuorumGet
         }
         Method::Put => KeysMethod::Put,
@@ -74,7 +81,7 @@ fn counted_as(method: &Method, question: &Question) -> KeysMethod {
     }
 }
 
-fn ask(request: &Request, key: &[u8]) -> Result<(Question, Kind), KeysError> {
+fn ask(request: &Request, key: &[u8]) -> Result<(ReplicaRequest, Kind), KeysError> {
     let path = Path::clean(key);
     let depth = path.depth();
     let ask = Ask::parse(request, path)?;
@@ -83,15 +90,15 @@ fn ask(request: &Request, key: &[u8]) -> Result<(Question, Kind), KeysError> {
     }
     Ok(match ask {
         Ask::Write { write, brief } => {
-            (Question::Write(command::Body::V2(write)), Kind::Answer { brief })
+            (ReplicaRequest::Write(command::Body::V2(write)), Kind::Answer { brief })
         }
         Ask::Get { get, quorum } => {
-            (Question::Read(Read::V2Get { get, quorum }), Kind::Answer { brief: false })
+            (ReplicaRequest::Read(Read::V2Get { get, quorum }), Kind::Answer { brief: false })
         }
         Ask::Watch(watch) => {
             let stream = watch.stream;
             (
-                Question::Read(Read::V2Watch(watch)),
+                ReplicaRequest::Read(Read::V2Watch(watch)),
                 Kind::Watch { stream, watcher: Watcher::default() },
             )
         }

@@ -5,7 +5,7 @@
 
 use bytes::{Bytes, BytesMut};
 use quorra_core::identity::MemberId;
-use quorra_core::replica::{Failure, Reply, Request as Question, Response as Content};
+use quorra_core::replica::{Failure, Reply, Request as ReplicaRequest, Response as Content};
 use quorra_core::store::command::Body;
 use quorra_core::store::membership::{Change, Member, MembershipError};
 
@@ -33,8 +33,8 @@ pub(super) fn begin(request: &Request, rest: &[u8], view: View<'_>) -> Begun {
     };
     match begun {
         Ok(exchange) => {
-            let question = Question::Write(Body::Membership(exchange.0.clone()));
-            (Outcome::Ask(Box::new(question)), Some(Box::new(exchange)))
+            let replica_request = ReplicaRequest::Write(Body::Membership(exchange.0.clone()));
+            (Outcome::Ask(Box::new(replica_request)), Some(Box::new(exchange)))
         }
         Err(response) => respond(of_cluster(response, view)),
     }

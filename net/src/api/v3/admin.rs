@@ -1,6 +1,6 @@
 //! `quorra.Admin`: starts and reports backups and a live import. Both need the role `root`.
 
-use quorra_core::replica::Request as Question;
+use quorra_core::replica::Request as ReplicaRequest;
 use quorra_core::store::command::Body;
 use quorra_core::store::live_import::{Command, Contact, Phase};
 
@@ -49,7 +49,7 @@ fn import(request: Unread<'_, ImportRequest>, call: Context<'_>) -> Next<ImportR
     let Some(command) = command.filter(applies) else {
         return call.answer(import_status(call.view));
     };
-    ask(Question::Write(Body::Import(Box::new(command))), |reply, call| {
+    ask(ReplicaRequest::Write(Body::Import(Box::new(command))), |reply, call| {
         reply.and_then(|_| call.answer(import_status(call.view)))
     })
 }

@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use quorra_core::replica::{Password, Read, Request as Question, Response as Content};
+use quorra_core::replica::{Password, Read, Request as ReplicaRequest, Response as Content};
 use quorra_core::store::v2::auth::PasswordHash;
 use quorra_core::store::v3::auth::{self, Access, Change, Information, Query, Refusal};
 
@@ -49,7 +49,7 @@ pub(super) fn log_in(
 ) -> Next<proto::AuthenticateResponse> {
     let proto::AuthenticateRequest { name: user, password } = request.read()?;
     let (password, asker) = (Password(password.into()), call.view.asker);
-    ask(Question::V3LogIn { user, password, asker }, |reply, call| {
+    ask(ReplicaRequest::V3LogIn { user, password, asker }, |reply, call| {
         let Content::V3Auth(Information::Token(token)) = reply? else { unasked() };
         call.answer(proto::AuthenticateResponse { header: call.header(), token })
     })
@@ -199,8 +199,8 @@ pub(super) fn revoke(
     apply(change, None, |header| proto::AuthRoleRevokePermissionResponse { header })
 }
 
-fn query(query: Query) -> Question {
-    Question::Read(Read::V3AuthQuery(query))
+fn query(query: Query) -> ReplicaRequest {
+    ReplicaRequest::Read(Read::V3AuthQuery(query))
 }
 
 /// Submits a change, with the password to hash for it, and responds with only a header.
@@ -209,7 +209,7 @@ fn apply<R: Declared + 'static>(
     password: Option<Password>,
     answer: fn(Option<ResponseHeader>) -> R,
 ) -> Next<R> {
-    ask(Question::V3Auth { change, password }, move |reply, call| {
+    ask(ReplicaRequest::V3Auth { change, password }, move |reply, call| {
         reply?;
         call.answer(answer(call.header()))
     })

@@ -1,7 +1,7 @@
 //! `quorra.Admin/Backup`: starts a full backup, and reports the state of the continuous backup.
 
 use quorra_core::backup::{Fitness, Health};
-use quorra_core::replica::Request as Question;
+use quorra_core::replica::Request as ReplicaRequest;
 use quorra_core::store::command::Body;
 use quorra_core::time::WallTime;
 
@@ -16,19 +16,19 @@ pub(super) fn backup(
     call: Context<'_>,
 ) -> Next<BackupResponse> {
     let (request, status) = (request.read()?, status(call.view));
-    let question = match call.view.replica.backup_health() {
+    let replica_request = match call.view.replica.backup_health() {
         Some(health) if request.forget => {
             let is_off = |fitness: &_| matches!(fitness, Fitness::NoTarget | Fitness::Unknown);
             if !status.target.is_empty() || !health.members.iter().all(|(_, it)| is_off(it)) {
                 let text = "a member still has --backup-to. Restart every member without it first";
                 return Err(Status::new(Code::FailedPrecondition, text));
             }
-            Question::Write(Body::Backup(None))
+            ReplicaRequest::Write(Body::Backup(None))
         }
-        _ if request.start && status.active_since != 0 => Question::Backup,
+        _ if request.start && status.active_since != 0 => ReplicaRequest::Backup,
         _ => return call.answer(status),
     };
-    ask(question, move |reply, call| reply.and_then(|_| call.answer(status)))
+    ask(replica_request, move |reply, call| reply.and_then(|_| call.answer(status)))
 }
 
 fn millis(time: Option<WallTime>) -> i64 {

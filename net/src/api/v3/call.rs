@@ -3,11 +3,11 @@
 use quorra_core::replica::{self, Credential, Failure, Need, Reply, Response as Content};
 use quorra_core::time::Instant;
 
+use super::authorization::{self, Held};
 use super::begin::{check_metadata, check_served, deadline_exceeded};
 use super::errors::{self, Denial};
 use super::method::{Flow, Handler, Route, Signature};
 use super::redirect;
-use super::rights::{self, Held};
 use super::sent_bytes::counted;
 use super::traced::Traced;
 use super::unary::{Context, Next, Replied, Sequel, Then, Unread};
@@ -91,24 +91,24 @@ fn begin(
         call.guard(method(), headers, view)
     });
     match first {
-        Ok(Sequel::Ask(question, then)) => {
+        Ok(Sequel::Ask(replica_request, then)) => {
             call.then = Some(then);
             if redirect::is_go_client(route.format, headers)
                 && headers.first("hasleader") != Some(b"true")
             {
-                if view.replica.cannot_serve(&question) {
+                if view.replica.cannot_serve(&replica_request) {
                     let pause = redirect::unary_pause(route, &request.body, call.deadline, view);
                     call.redirect = Redirect::At(began + pause);
                     return (Outcome::Wait, Some(Box::new(call)));
                 }
-                let is_login = matches!(question.asked(), replica::Request::V3LogIn { .. });
+                let is_login = matches!(replica_request.asked(), replica::Request::V3LogIn { .. });
                 call.redirect =
-                    match call.held.is_none() && (is_login || question.is_linearizable()) {
+                    match call.held.is_none() && (is_login || replica_request.is_linearizable()) {
                         true => Redirect::Always,
                         false => Redirect::IfUnlogged,
                     };
             }
-            (Outcome::Ask(Box::new(question)), Some(Box::new(call)))
+            (Outcome::Ask(Box::new(replica_request)), Some(Box::new(call)))
         }
         Ok(Sequel::Answer(body)) => (call.end(Ok(body), view), None),
         Err(status) => (call.end(Err(status), view), None),
@@ -123,17 +123,17 @@ impl Exchange for Call {
             return self.end(Err(redirect::status()), view);
         }
         let answered = match self.held.take().map(|held| held.go_on(&reply.outcome, view)) {
-            Some(Ok((question, held))) => {
+            Some(Ok((replica_request, held))) => {
                 self.held = held;
-                return Outcome::Ask(Box::new(question));
+                return Outcome::Ask(Box::new(replica_request));
             }
             Some(Err(status)) => Err(status),
             None => match self.go_on(reply, view) {
-                Ok(Sequel::Ask(question, then)) => {
+                Ok(Sequel::Ask(replica_request, then)) => {
                     self.then = Some(then);
-                    return Outcome::Ask(Box::new(match rights::are_open(view) {
-                        true => question,
-                        false => rights::by_client(&self.credential, question),
+                    return Outcome::Ask(Box::new(match authorization::are_open(view) {
+                        true => replica_request,
+                        false => authorization::by_client(&self.credential, replica_request),
                     }));
                 }
                 Ok(Sequel::Answer(body)) => Ok(body),
@@ -202,22 +202,27 @@ impl Call {
         view: View<'_>,
     ) -> Result<Sequel, Status> {
         let Route { method, format, .. } = self.route;
-        if !rights::are_open(view) || view.identity.is_some() {
-            self.credential = rights::credential(format, headers, view);
+        if !authorization::are_open(view) || view.identity.is_some() {
+            self.credential = authorization::credential(format, headers, view);
         }
         // A restarted member authorizes by its local state, because it may never catch up. One that
         // has never caught up knows no users, and only reports its own status.
         let is_unknown = |need: &Need| *need != Need::Name && !view.replica.has_joined();
-        let need = method.need.filter(|need| rights::rules(view).is_some() || is_unknown(need));
+        let need =
+            method.need.filter(|need| authorization::rules(view).is_some() || is_unknown(need));
         match (sequel, need) {
-            (Ok(Sequel::Ask(mut question, then)), _) => {
-                (question, self.held) = rights::check(question, &self.credential, headers, view)?;
-                Ok(Sequel::Ask(question, then))
+            (Ok(Sequel::Ask(mut replica_request, then)), _) => {
+                (replica_request, self.held) =
+                    authorization::check(replica_request, &self.credential, headers, view)?;
+                Ok(Sequel::Ask(replica_request, then))
             }
-            (known, Some(need)) if known.is_ok() || method.tells_rights_first => {
-                let question = replica::Request::Permission(need.clone());
+            (known, Some(need)) if known.is_ok() || method.authorizes_first => {
+                let replica_request = replica::Request::Permission(need.clone());
                 let then = |permitted: Replied, _: Context<'_>| permitted.and(known);
-                Ok(Sequel::Ask(rights::by_client(&self.credential, question), Box::new(then)))
+                Ok(Sequel::Ask(
+                    authorization::by_client(&self.credential, replica_request),
+                    Box::new(then),
+                ))
             }
             (known, _) => known,
         }

@@ -1,7 +1,7 @@
 //! The `Cluster` service: lists and changes the members.
 
 use quorra_core::identity::MemberId;
-use quorra_core::replica::{Failure, Read, Request as Question, Response as Content};
+use quorra_core::replica::{Failure, Read, Request as ReplicaRequest, Response as Content};
 use quorra_core::store::command::Body;
 use quorra_core::store::membership::{self, Change, MembershipError};
 
@@ -23,7 +23,7 @@ pub(super) fn list(
     let answer = |header, members| proto::MemberListResponse { header, members };
     let linearizable = request.read()?.linearizable;
     if linearizable || !call.view.replica.has_joined() {
-        return members_after(Question::Read(Read::Members { linearizable }), answer);
+        return members_after(ReplicaRequest::Read(Read::Members { linearizable }), answer);
     }
     let members = call.view.replica.membership().members.values();
     call.answer(answer(header(call), members.map(member).collect()))
@@ -56,8 +56,11 @@ pub(super) fn remove(
     request: Unread<'_, proto::MemberRemoveRequest>,
     _: Context<'_>,
 ) -> Next<proto::MemberRemoveResponse> {
-    let question = change(Change::Remove(MemberId(request.read()?.id)));
-    members_after(question, |header, members| proto::MemberRemoveResponse { header, members })
+    let replica_request = change(Change::Remove(MemberId(request.read()?.id)));
+    members_after(replica_request, |header, members| proto::MemberRemoveResponse {
+        header,
+        members,
+    })
 }
 
 /// etcd accepts invalid URLs here, and its members then panic. Quorra refuses them, but reports an
@@ -72,32 +75,38 @@ pub(super) fn update(
     if urls.is_err() && !call.view.replica.membership().members.contains_key(&id) {
         return Err(errors::of_replica(Failure::Membership(MembershipError::NotFound)));
     }
-    let question = change(Change::Update(id, urls?));
-    members_after(question, |header, members| proto::MemberUpdateResponse { header, members })
+    let replica_request = change(Change::Update(id, urls?));
+    members_after(replica_request, |header, members| proto::MemberUpdateResponse {
+        header,
+        members,
+    })
 }
 
 pub(super) fn promote(
     request: Unread<'_, proto::MemberPromoteRequest>,
     _: Context<'_>,
 ) -> Next<proto::MemberPromoteResponse> {
-    let question = change(Change::Promote(MemberId(request.read()?.id)));
-    members_after(question, |header, members| proto::MemberPromoteResponse { header, members })
+    let replica_request = change(Change::Promote(MemberId(request.read()?.id)));
+    members_after(replica_request, |header, members| proto::MemberPromoteResponse {
+        header,
+        members,
+    })
 }
 
 fn checked(urls: &[String]) -> Result<Vec<String>, Status> {
     peer_urls::checked(urls).map_err(|_| Nonsense::MemberUrls.into())
 }
 
-fn change(change: Change) -> Question {
-    Question::Write(Body::Membership(change))
+fn change(change: Change) -> ReplicaRequest {
+    ReplicaRequest::Write(Body::Membership(change))
 }
 
 /// Submits a request, and responds with the resulting member list.
 fn members_after<R: Declared>(
-    question: Question,
+    replica_request: ReplicaRequest,
     answer: impl FnOnce(Option<ResponseHeader>, Vec<proto::Member>) -> R + 'static,
 ) -> Next<R> {
-    ask(question, |reply, call| {
+    ask(replica_request, |reply, call| {
         let Content::Members(members) = reply? else { unasked() };
         call.answer(answer(header(call), members.iter().map(member).collect()))
     })

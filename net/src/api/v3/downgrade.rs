@@ -1,6 +1,6 @@
 //! `Maintenance/Downgrade`: validates, enables or cancels a downgrade to the previous minor version.
 
-use quorra_core::replica::{Read, Request as Question, Response as Content};
+use quorra_core::replica::{Read, Request as ReplicaRequest, Response as Content};
 use quorra_core::store::Maintenance;
 use quorra_core::store::command::Body;
 use quorra_core::store::downgrade::{Change, DowngradeError};
@@ -15,14 +15,14 @@ pub(super) fn downgrade(
     _: Context<'_>,
 ) -> Next<proto::DowngradeResponse> {
     let proto::DowngradeRequest { action, version } = request.read()?;
-    let change = |change| Question::Write(Body::Downgrade(change));
-    let question = match action {
-        DowngradeAction::VALIDATE => Question::Read(Read::CheckDowngrade(target(&version)?)),
+    let change = |change| ReplicaRequest::Write(Body::Downgrade(change));
+    let replica_request = match action {
+        DowngradeAction::VALIDATE => ReplicaRequest::Read(Read::CheckDowngrade(target(&version)?)),
         DowngradeAction::ENABLE => change(Change::Begin(target(&version)?)),
         DowngradeAction::CANCEL => change(Change::Cancel),
         _ => return Err(Status::new(Code::Unknown, "etcdserver: unknown method")),
     };
-    ask(question, |reply, call| {
+    ask(replica_request, |reply, call| {
         let Content::Maintenance(Maintenance::Downgrade(outcome)) = reply? else { unasked() };
         outcome.map_err(refused)?;
         let version = call.view.replica.spoken_version();

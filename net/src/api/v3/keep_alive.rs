@@ -12,7 +12,7 @@ use quorra_core::time::Instant;
 
 use super::format::{Format, of_member};
 use super::stream::Stream;
-use super::{errors, redirect, rights};
+use super::{authorization, errors, redirect};
 use crate::api::{Begun, Exchange, Left, Outcome, View};
 use crate::grpc::Status;
 use crate::http::Request;
@@ -60,9 +60,11 @@ pub(super) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun 
     stream.count_received(messages.len(), &request.body, view);
     let waiting = messages.iter().map(|message| message.id).collect();
     let is_complete = format == Format::Json && !websocket::carries(request);
-    let credential = rights::credential(format, &request.headers, view);
+    let credential = authorization::credential(format, &request.headers, view);
     let renewal = replica::Request::LeaseTime { lease: LeaseId(0), renews: true };
-    if stream.is_go_client && view.replica.cannot_serve(&rights::by_client(&credential, renewal)) {
+    if stream.is_go_client
+        && view.replica.cannot_serve(&authorization::by_client(&credential, renewal))
+    {
         return redirect::refuse(stream, redirect::status(), redirect::pause(view), view);
     }
     let mut calls = KeepAlives {
@@ -85,8 +87,8 @@ impl Exchange for KeepAlives {
         unreachable!("every question has a number")
     }
 
-    fn on_reply_to(&mut self, question: u32, reply: Reply, view: View<'_>) -> Outcome {
-        let place = question.wrapping_sub(self.told) as usize;
+    fn on_reply_to(&mut self, request_number: u32, reply: Reply, view: View<'_>) -> Outcome {
+        let place = request_number.wrapping_sub(self.told) as usize;
         let renewal = self.open.get_mut(place).expect("what was asked is told once it is answered");
         renewal.answer = Some(match reply.outcome {
             Ok(Content::Lease(time)) => Ok(time.map_or(0, |time| time.remaining)),
@@ -100,8 +102,8 @@ impl Exchange for KeepAlives {
         {
             return self.stream.fail_first(status, view);
         }
-        let questions = self.ask(view);
-        if place == 0 { questions.then(self.stream.speak()) } else { questions }
+        let replica_requests = self.ask(view);
+        if place == 0 { replica_requests.then(self.stream.speak()) } else { replica_requests }
     }
 
     fn on_message(&mut self, message: Bytes, view: View<'_>) -> Outcome {
@@ -184,15 +186,15 @@ impl KeepAlives {
     fn ask(&mut self, view: View<'_>) -> Outcome {
         let room = OPEN_MAX.saturating_sub(self.open.len()).min(self.waiting.len());
         let ids = self.waiting.drain(..room);
-        let questions = ids.map(|id| {
+        let replica_requests = ids.map(|id| {
             self.open.push_back(Renewal { id, answer: None });
-            let question = replica::Request::LeaseTime { lease: LeaseId(id), renews: true };
-            Outcome::Ask(Box::new(match rights::are_open(view) {
-                true => question,
-                false => rights::by_client(&self.credential, question),
+            let replica_request = replica::Request::LeaseTime { lease: LeaseId(id), renews: true };
+            Outcome::Ask(Box::new(match authorization::are_open(view) {
+                true => replica_request,
+                false => authorization::by_client(&self.credential, replica_request),
             }))
         });
-        questions.fold(Outcome::Wait, Outcome::then)
+        replica_requests.fold(Outcome::Wait, Outcome::then)
     }
 
     /// Whether the client has finished sending, and all responses are sent.

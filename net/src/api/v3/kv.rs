@@ -1,6 +1,6 @@
 //! The unary calls of `KV`.
 
-use quorra_core::replica::{Read, Request as Question, Response as Content};
+use quorra_core::replica::{Read, Request as ReplicaRequest, Response as Content};
 use quorra_core::store::command::Body;
 use quorra_core::store::v3::Write;
 
@@ -18,7 +18,7 @@ pub(super) fn range(
     _: Context<'_>,
 ) -> Next<proto::RangeResponse> {
     let (range, serializable) = parse::range(request.read()?)?;
-    ask(Question::Read(Read::V3Range { range, serializable }), answer)
+    ask(ReplicaRequest::Read(Read::V3Range { range, serializable }), answer)
 }
 
 pub(super) fn put(
@@ -53,7 +53,9 @@ pub(super) fn transaction(
     let read_only = parse::read_only(&message);
     let txn = parse::transaction(message, ops_max)?;
     match read_only {
-        Some(serializable) => ask(Question::Read(Read::V3ReadTxn { txn, serializable }), answer),
+        Some(serializable) => {
+            ask(ReplicaRequest::Read(Read::V3ReadTxn { txn, serializable }), answer)
+        }
         None => write(Write::Txn(txn), bytes, call),
     }
 }
@@ -63,7 +65,7 @@ pub(super) fn compact(
     _: Context<'_>,
 ) -> Next<proto::CompactionResponse> {
     let proto::CompactionRequest { revision, physical } = request.read()?;
-    ask(Question::Write(Body::V3(Write::Compact { revision, physical })), answer)
+    ask(ReplicaRequest::Write(Body::V3(Write::Compact { revision, physical })), answer)
 }
 
 /// Submits a write, unless etcd's log entry for it would be too large. That entry is an
@@ -72,7 +74,7 @@ fn write<R: 'static>(change: Write, message_bytes: usize, call: Context<'_>) -> 
     if message_bytes + ENVELOPE_BYTES > call.view.options.request_bytes_max {
         return Err(Nonsense::TooLarge.into());
     }
-    ask(Question::Write(Body::V3(change)), answer)
+    ask(ReplicaRequest::Write(Body::V3(change)), answer)
 }
 
 /// Encodes the response directly from the store's records.

@@ -1,6 +1,6 @@
 //! The calls of `Lease`, but for the stream (module `keep_alive`).
 
-use quorra_core::replica::{LeaseTime, Read, Request as Question, Response as Content};
+use quorra_core::replica::{LeaseTime, Read, Request as ReplicaRequest, Response as Content};
 use quorra_core::store::command::Body;
 use quorra_core::store::v3::{Answer, Error, LeaseId};
 use quorra_core::time::Duration;
@@ -26,12 +26,15 @@ pub(super) fn grant(
         return Err(errors::lease_too_long());
     }
     let lease = (id != 0).then_some(LeaseId(id));
-    ask(Question::LeaseGrant { lease, ttl: u64::try_from(ttl).unwrap_or(0) }, |reply, call| {
-        let Content::Lease(Some(time)) = reply? else { unasked() };
-        call.view.statistics.requests.lease_times.count(Duration::from_secs(time.ttl));
-        let (header, id, ttl) = (call.header(), time.lease.0, time.remaining);
-        call.answer(proto::LeaseGrantResponse { header, id, ttl, error: String::new() })
-    })
+    ask(
+        ReplicaRequest::LeaseGrant { lease, ttl: u64::try_from(ttl).unwrap_or(0) },
+        |reply, call| {
+            let Content::Lease(Some(time)) = reply? else { unasked() };
+            call.view.statistics.requests.lease_times.count(Duration::from_secs(time.ttl));
+            let (header, id, ttl) = (call.header(), time.lease.0, time.remaining);
+            call.answer(proto::LeaseGrantResponse { header, id, ttl, error: String::new() })
+        },
+    )
 }
 
 pub(super) fn revoke(
@@ -42,7 +45,7 @@ pub(super) fn revoke(
         0 => return Err(errors::of_store(Error::LeaseNotFound)),
         id => LeaseId(id),
     };
-    ask(Question::Write(Body::LeaseRevoke { lease, expired: None }), |reply, call| {
+    ask(ReplicaRequest::Write(Body::LeaseRevoke { lease, expired: None }), |reply, call| {
         let Content::V3(Ok(Answer::DeleteRange { revision, .. })) = reply? else { unasked() };
         let header = Header { revision, ..of_member(call.view) }.field();
         call.answer(proto::LeaseRevokeResponse { header })
@@ -63,14 +66,14 @@ fn read_lease(id: i64, keys: bool) -> Next<proto::LeaseTimeToLiveResponse> {
     let grant = move |call: &Context<'_>| {
         call.view.replica.state().v3().lease(lease).map(|found| found.granted_at)
     };
-    ask(Question::LeaseTime { lease, renews: false }, move |reply, call| {
+    ask(ReplicaRequest::LeaseTime { lease, renews: false }, move |reply, call| {
         let Content::Lease(time) = reply? else { unasked() };
         let Some(time) = time else { return answer(missing(id), call) };
         if !keys {
             return answer(told(time), call);
         }
         let timed = grant(&call);
-        ask(Question::Read(Read::LeaseKeys(lease)), move |reply, call| {
+        ask(ReplicaRequest::Read(Read::LeaseKeys(lease)), move |reply, call| {
             if reply.as_ref().err() == Some(&errors::of_store(Error::LeaseNotFound)) {
                 return answer(missing(id), call);
             }
@@ -89,7 +92,7 @@ pub(super) fn list(
     _: Context<'_>,
 ) -> Next<proto::LeaseLeasesResponse> {
     request.read()?;
-    ask(Question::Read(Read::Leases), |reply, call| {
+    ask(ReplicaRequest::Read(Read::Leases), |reply, call| {
         let Content::Leases(leases) = reply? else { unasked() };
         written(match call.format {
             Format::Grpc => proto::leases(&of_member(call.view), leases),

@@ -1,7 +1,7 @@
 //! `quorra.Admin`: sets, deletes and lists the limits of clients.
 
 use quorra_core::limits::{CLIENT_LIMITS_MAX, IDENTITY_BYTES_MAX};
-use quorra_core::replica::{Need, Read, Request as Question};
+use quorra_core::replica::{Need, Read, Request as ReplicaRequest};
 use quorra_core::store::client_limits::{Change, Limit};
 use quorra_core::store::command::Body;
 use quorra_core::store::v3::auth::Refusal;
@@ -28,9 +28,9 @@ pub(super) fn delete(
 /// The list is linearizable.
 pub(super) fn list(request: Unread<'_, LimitListRequest>, _: Context<'_>) -> Next<LimitsResponse> {
     request.read()?;
-    ask(Question::Read(Read::Barrier), |reply, _| {
+    ask(ReplicaRequest::Read(Read::Barrier), |reply, _| {
         reply?;
-        ask(Question::Permission(Need::Root), |reply, call| reply.and_then(|_| answer(call)))
+        ask(ReplicaRequest::Permission(Need::Root), |reply, call| reply.and_then(|_| answer(call)))
     })
 }
 
@@ -42,7 +42,7 @@ fn change(change: Change) -> Next<LimitsResponse> {
         );
         return Err(Status::new(Code::InvalidArgument, text));
     }
-    ask(Question::Write(Body::ClientLimit(change)), |reply, call| match reply {
+    ask(ReplicaRequest::Write(Body::ClientLimit(change)), |reply, call| match reply {
         Err(status) if status == errors::of_auth(Refusal::TooLarge) => {
             let text = format!("there are {CLIENT_LIMITS_MAX} limits already: delete one first");
             Err(Status::new(Code::ResourceExhausted, text))

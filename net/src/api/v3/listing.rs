@@ -14,7 +14,7 @@ use quorra_core::time::Instant;
 
 use super::format::of_member;
 use super::stream::Stream;
-use super::{errors, parse, rights};
+use super::{authorization, errors, parse};
 use crate::api::{Begun, Exchange, Left, Outcome, View};
 use crate::grpc::{Code, Status};
 use crate::http::Request;
@@ -59,13 +59,16 @@ pub(super) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun 
     // The keys are copied, or they would keep the whole request for as long as its client likes.
     range.interval = range.interval.detached();
     let count = Range { count_only: true, limit: 0, ..range.clone() };
-    let mut question = replica::Request::Read(Read::V3Range { range: count, serializable });
-    if !rights::are_open(view) {
-        question = rights::by_client(&rights::credential(format, &request.headers, view), question);
+    let mut replica_request = replica::Request::Read(Read::V3Range { range: count, serializable });
+    if !authorization::are_open(view) {
+        replica_request = authorization::by_client(
+            &authorization::credential(format, &request.headers, view),
+            replica_request,
+        );
     }
-    let rules = rights::rules(view);
+    let rules = authorization::rules(view);
     let listing = Listing { stream, range, rules, counted: None };
-    (Outcome::Ask(Box::new(question)), Some(Box::new(listing)))
+    (Outcome::Ask(Box::new(replica_request)), Some(Box::new(listing)))
 }
 
 /// Only in the order of keys, and unfiltered.
@@ -109,7 +112,7 @@ impl Exchange for Listing {
         if counted.revision < store.compact_revision() {
             return self.stream.end(Err(errors::of_store(Error::Compacted)), view);
         }
-        if rights::rules(view).is_some_and(|rules| self.rules != Some(rules)) {
+        if authorization::rules(view).is_some_and(|rules| self.rules != Some(rules)) {
             return self.stream.end(Err(errors::of_auth(Refusal::OldRevision)), view);
         }
         let Some(is_message) = counted.gather(store, bytes, &self.range) else {

@@ -1,7 +1,7 @@
 //! The unary calls of the `Maintenance` service.
 
 use quorra_core::identity::MemberId;
-use quorra_core::replica::{Read, Request as Question, Response as Content};
+use quorra_core::replica::{Read, Request as ReplicaRequest, Response as Content};
 use quorra_core::store::Maintenance;
 use quorra_core::store::alarm::{Alarm, Change, Kind};
 use quorra_core::store::command::Body;
@@ -87,16 +87,16 @@ pub(super) fn alarm(
         _ => None,
     };
     let member = MemberId(request.member_id);
-    let change = |change| Question::Write(Body::Alarm(change));
-    let question = match (request.action, kind.map(|kind| Alarm { kind, member })) {
+    let change = |change| ReplicaRequest::Write(Body::Alarm(change));
+    let replica_request = match (request.action, kind.map(|kind| Alarm { kind, member })) {
         (AlarmAction::ACTIVATE, Some(alarm)) => change(Change::Raise(alarm)),
         (AlarmAction::DEACTIVATE, Some(alarm)) => change(Change::Disarm(alarm)),
         (AlarmAction::ACTIVATE | AlarmAction::DEACTIVATE, None) => {
             return call.answer(proto::AlarmResponse { header: call.header(), alarms: Vec::new() });
         }
-        _ => Question::Read(Read::Alarms(kind)),
+        _ => ReplicaRequest::Read(Read::Alarms(kind)),
     };
-    ask(question, |reply, call| {
+    ask(replica_request, |reply, call| {
         let Content::Maintenance(Maintenance::Alarms(alarms)) = reply? else { unasked() };
         let alarms = alarms.iter().map(|alarm| proto::AlarmMember {
             member_id: alarm.member.0,
@@ -116,7 +116,7 @@ pub(super) fn hash(
     _: Context<'_>,
 ) -> Next<proto::HashResponse> {
     request.read()?;
-    ask(Question::Read(Read::V3Hash { revision: 0 }), |reply, call| {
+    ask(ReplicaRequest::Read(Read::V3Hash { revision: 0 }), |reply, call| {
         let Content::V3(Ok(Answer::Hash { hashed, .. })) = reply? else { unasked() };
         call.answer(proto::HashResponse { header: call.header(), hash: hashed.hash })
     })
@@ -126,7 +126,7 @@ pub(super) fn hash_kv(
     request: Unread<'_, proto::HashKvRequest>,
     _: Context<'_>,
 ) -> Next<proto::HashKvResponse> {
-    ask(Question::Read(Read::V3Hash { revision: request.read()?.revision }), |reply, call| {
+    ask(ReplicaRequest::Read(Read::V3Hash { revision: request.read()?.revision }), |reply, call| {
         let Content::V3(Ok(Answer::Hash { hashed, .. })) = reply? else { unasked() };
         call.answer(proto::HashKvResponse {
             header: call.header(),
@@ -142,7 +142,7 @@ pub(super) fn move_leader(
     request: Unread<'_, proto::MoveLeaderRequest>,
     _: Context<'_>,
 ) -> Next<proto::MoveLeaderResponse> {
-    ask(Question::TransferLeadership(MemberId(request.read()?.target_id)), |reply, call| {
+    ask(ReplicaRequest::TransferLeadership(MemberId(request.read()?.target_id)), |reply, call| {
         reply?;
         call.answer(proto::MoveLeaderResponse { header: None })
     })

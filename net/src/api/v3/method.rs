@@ -35,7 +35,7 @@ pub(super) struct Method {
     /// replica authorizes the requests that it gets by itself.
     pub(super) need: Option<&'static Need>,
     /// A missing permission is reported even if the request is also invalid, as in etcd.
-    pub(super) tells_rights_first: bool,
+    pub(super) authorizes_first: bool,
     /// Where the time of a unary call is counted, beside the method's own histogram.
     pub(super) histogram: Option<fn(&Requests, Code) -> &Histogram>,
 }
@@ -96,7 +96,7 @@ pub(super) const fn reads(name: &'static str, handler: &'static dyn Handler) -> 
         is_on_learners: false,
         is_diagnostic: false,
         need: Some(const { &Need::Root }),
-        tells_rights_first: false,
+        authorizes_first: false,
         histogram: None,
     }
 }
@@ -127,8 +127,8 @@ impl Method {
         Self { need: None, ..self }
     }
 
-    pub(super) const fn rights_first(self) -> Self {
-        Self { tells_rights_first: true, ..self }
+    pub(super) const fn authorize_first(self) -> Self {
+        Self { authorizes_first: true, ..self }
     }
 
     pub(super) const fn timed(self, histogram: fn(&Requests, Code) -> &Histogram) -> Self {

@@ -7,11 +7,12 @@
 
 mod admin;
 mod auth;
+mod authorization;
 mod backup;
 mod begin;
 mod call;
 mod cluster;
-mod contest;
+mod concurrency;
 mod downgrade;
 mod errors;
 mod format;
@@ -29,7 +30,6 @@ pub(super) mod own_membership;
 mod parse;
 mod redirect;
 mod reflection;
-mod rights;
 mod sent_bytes;
 mod services;
 mod snapshot;
@@ -40,11 +40,11 @@ mod upgrade;
 pub(super) mod watch;
 
 pub(super) use admin::unverified as unverified_fence;
+pub(super) use authorization::are_open;
 pub(crate) use errors::rejects_credentials;
 pub(super) use format::Format;
 pub(crate) use insight::{Top, series_for_peer};
 pub use parse::logged_write;
-pub(super) use rights::are_open;
 pub(crate) use services::methods;
 pub use services::requests;
 pub(super) use services::{route_of_call, route_of_path};
@@ -73,7 +73,7 @@ pub(crate) fn describe(
             route_of_path(path.strip_prefix(b"/v3beta").or_else(|| path.strip_prefix(b"/v3"))?)?
         }
     };
-    let credential = rights::credential(route.format, &request.headers, view);
+    let credential = authorization::credential(route.format, &request.headers, view);
     Some((route.service.name, route.method.name, route.changes(), credential))
 }
 

@@ -14,13 +14,15 @@
 
 use quorra_core::identity::MemberId;
 use quorra_core::peer_key::PeerKey;
-use quorra_core::replica::{Credential, Failure, Reply, Request as Question, Response as Content};
+use quorra_core::replica::{
+    Credential, Failure, Reply, Request as ReplicaRequest, Response as Content,
+};
 use quorra_core::store::command::Body;
 use quorra_core::store::membership::{Change, Member, MembershipError};
 use quorra_core::store::v3::auth::Caller;
 
+use super::authorization;
 use super::errors::{self, Denial};
-use super::rights;
 use crate::api::{Begun, Exchange, Outcome, View, peer_urls, respond};
 use crate::go::http::method_not_allowed;
 use crate::grpc::{Code, Status};
@@ -103,8 +105,9 @@ fn route(request: &Request, rest: &str, view: View<'_>) -> Result<Begun, Status>
         _ => return Err(denied()),
     };
     let member = Credential::Known(Caller::Member);
-    let question = rights::by_client(&member, Question::Write(Body::Membership(change)));
-    Ok((Outcome::Ask(Box::new(question)), Some(Box::new(Changing))))
+    let replica_request =
+        authorization::by_client(&member, ReplicaRequest::Write(Body::Membership(change)));
+    Ok((Outcome::Ask(Box::new(replica_request)), Some(Box::new(Changing))))
 }
 
 /// Whether the certificate is valid for the host of each URL.

@@ -12,7 +12,7 @@ use super::method::{Method, Route, Service, changes, reads};
 use super::reflection::{self, Catalog};
 use super::stream::lasting;
 use super::{
-    admin, auth, cluster, contest, downgrade, health, insight, keep_alive, kv, lease, listing,
+    admin, auth, cluster, concurrency, downgrade, health, insight, keep_alive, kv, lease, listing,
     maintenance, snapshot, watch,
 };
 use crate::grpc::{Code, Status};
@@ -82,7 +82,7 @@ const MAINTENANCE: &[Method] = &[
         .at(&["/maintenance/transfer-leadership"]),
     changes("Downgrade", &Unary(downgrade::downgrade))
         .at(&["/maintenance/downgrade"])
-        .rights_first(),
+        .authorize_first(),
 ];
 
 const HEALTH: &[Method] = &[
@@ -100,11 +100,14 @@ const WATCH: &[Method] =
         .at(&["/watch"])];
 
 const LEASE: &[Method] = &[
-    changes("LeaseGrant", &Unary(lease::grant)).at(&["/lease/grant"]).for_any_user().rights_first(),
+    changes("LeaseGrant", &Unary(lease::grant))
+        .at(&["/lease/grant"])
+        .for_any_user()
+        .authorize_first(),
     changes("LeaseRevoke", &Unary(lease::revoke))
         .at(&["/lease/revoke", "/kv/lease/revoke"])
         .for_any_user()
-        .rights_first(),
+        .authorize_first(),
     changes(
         "LeaseKeepAlive",
         &lasting::<LeaseKeepAliveRequest, LeaseKeepAliveResponse>(BidiStream, keep_alive::begin),
@@ -131,27 +134,27 @@ const AUTH: &[Method] = &[
     reads("RoleGet", &Unary(auth::role)).at(&["/auth/role/get"]),
     reads("RoleList", &Unary(auth::roles)).at(&["/auth/role/list"]),
     changes("RoleDelete", &Unary(auth::delete_role)).at(&["/auth/role/delete"]),
-    changes("RoleGrantPermission", &Unary(auth::grant)).at(&["/auth/role/grant"]).rights_first(),
+    changes("RoleGrantPermission", &Unary(auth::grant)).at(&["/auth/role/grant"]).authorize_first(),
     changes("RoleRevokePermission", &Unary(auth::revoke)).at(&["/auth/role/revoke"]),
 ];
 
 const LOCK: &[Method] = &[
-    changes("Lock", &lasting::<LockRequest, LockResponse>(Flow::Unary, contest::lock))
+    changes("Lock", &lasting::<LockRequest, LockResponse>(Flow::Unary, concurrency::lock))
         .at(&["/lock/lock"]),
-    changes("Unlock", &Unary(contest::unlock)).at(&["/lock/unlock"]),
+    changes("Unlock", &Unary(concurrency::unlock)).at(&["/lock/unlock"]),
 ];
 
 const ELECTION: &[Method] = &[
     changes(
         "Campaign",
-        &lasting::<CampaignRequest, CampaignResponse>(Flow::Unary, contest::campaign),
+        &lasting::<CampaignRequest, CampaignResponse>(Flow::Unary, concurrency::campaign),
     )
     .at(&["/election/campaign"]),
-    changes("Proclaim", &Unary(contest::proclaim)).at(&["/election/proclaim"]),
-    reads("Leader", &Unary(contest::leader)).at(&["/election/leader"]),
-    reads("Observe", &lasting::<LeaderRequest, LeaderResponse>(ServerStream, contest::observe))
+    changes("Proclaim", &Unary(concurrency::proclaim)).at(&["/election/proclaim"]),
+    reads("Leader", &Unary(concurrency::leader)).at(&["/election/leader"]),
+    reads("Observe", &lasting::<LeaderRequest, LeaderResponse>(ServerStream, concurrency::observe))
         .at(&["/election/observe"]),
-    changes("Resign", &Unary(contest::resign)).at(&["/election/resign"]),
+    changes("Resign", &Unary(concurrency::resign)).at(&["/election/resign"]),
 ];
 
 /// etcd has no reflection service. Its two versions differ only in their names.

@@ -16,7 +16,7 @@ use quorra_core::store::v3::auth::Refusal;
 use quorra_core::time::{Duration, Instant};
 
 use super::stream::Stream;
-use super::{errors, rights};
+use super::{authorization, errors};
 use crate::api::v2::{self, Said};
 use crate::api::{Begun, Exchange, Left, Outcome, View};
 use crate::grpc::{Code, Status};
@@ -35,7 +35,7 @@ const TAKEN_BYTES_MIN: u64 = 1 << 20;
 #[derive(Debug)]
 struct Snapshot {
     stream: Stream,
-    /// The auth revision at which the caller was authorized; see [`rights::rules`].
+    /// The auth revision at which the caller was authorized; see [`authorization::rules`].
     rules: Option<u64>,
     /// The caller is authorized.
     is_permitted: bool,
@@ -68,23 +68,27 @@ pub(super) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun 
         next_look: view.now.monotonic + TRY_INTERVAL,
     };
     // Catch up first, so that the snapshot includes what clients saw before a restart.
-    let mut question = replica::Request::Read(Read::CaughtUp);
-    if !rights::are_open(view) {
-        question = rights::by_client(&rights::credential(format, &request.headers, view), question);
+    let mut replica_request = replica::Request::Read(Read::CaughtUp);
+    if !authorization::are_open(view) {
+        replica_request = authorization::by_client(
+            &authorization::credential(format, &request.headers, view),
+            replica_request,
+        );
     }
     if is_guarded_by_v2(view) {
         let caller = match v2::said(&request.headers, view) {
             Said::Known(caller) => caller,
             Said::Claimed(user, password) => {
                 let caller = Caller::User(user.clone());
-                question = replica::Request::Authenticate { user, password, asker: view.asker };
+                replica_request =
+                    replica::Request::Authenticate { user, password, asker: view.asker };
                 caller
             }
             Said::Nonsense => Caller::Guest,
         };
         snapshot.v2_caller = Some((caller, view.replica.state().v2().auth().hash()));
     }
-    (Outcome::Ask(Box::new(question)), Some(Box::new(snapshot)))
+    (Outcome::Ask(Box::new(replica_request)), Some(Box::new(snapshot)))
 }
 
 /// Whether v2 authentication is enabled and v3 authentication is not.
@@ -101,12 +105,12 @@ impl Exchange for Snapshot {
                 self.stream.end(Err(errors::Denial::WrongPassword.into()), view)
             }
             // v3 authentication may have been enabled during the password check.
-            Ok(Content::Authenticated(true)) => Outcome::Ask(Box::new(rights::by_client(
+            Ok(Content::Authenticated(true)) => Outcome::Ask(Box::new(authorization::by_client(
                 &Credential::None,
                 replica::Request::Read(Read::CaughtUp),
             ))),
             Ok(_) => {
-                (self.rules, self.is_permitted) = (rights::rules(view), true);
+                (self.rules, self.is_permitted) = (authorization::rules(view), true);
                 self.stream.speak()
             }
             Err(failure) => self.stream.end(Err(errors::of_replica(failure)), view),
@@ -199,7 +203,7 @@ impl Snapshot {
     /// The stores that the caller may export now. None if users or roles have changed since the
     /// caller was authorized.
     fn scope(&self, view: View<'_>) -> Option<Scope> {
-        if rights::rules(view).is_some_and(|rules| self.rules != Some(rules)) {
+        if authorization::rules(view).is_some_and(|rules| self.rules != Some(rules)) {
             return None;
         }
         if !is_guarded_by_v2(view) {

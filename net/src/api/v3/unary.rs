@@ -8,7 +8,7 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use bytes::Bytes;
-use quorra_core::replica::{Request as Question, Response as Content};
+use quorra_core::replica::{Request as ReplicaRequest, Response as Content};
 
 use super::format::{Format, of_member};
 use crate::api::View;
@@ -63,7 +63,7 @@ pub(super) type Next<R> = Result<(Sequel, PhantomData<R>), Status>;
 
 /// The next step of a call, without its response type.
 pub(super) enum Sequel {
-    Ask(Question, Box<dyn Then>),
+    Ask(ReplicaRequest, Box<dyn Then>),
     Answer(Body),
 }
 
@@ -83,11 +83,11 @@ impl fmt::Debug for dyn Then {
 
 /// Asks the replica on the caller's behalf.
 pub(super) fn ask<R>(
-    question: Question,
+    replica_request: ReplicaRequest,
     then: impl FnOnce(Replied, Context<'_>) -> Next<R> + 'static,
 ) -> Next<R> {
     let then = |reply, call: Context<'_>| then(reply, call).map(|(sequel, _)| sequel);
-    Ok((Sequel::Ask(question, Box::new(then)), PhantomData))
+    Ok((Sequel::Ask(replica_request, Box::new(then)), PhantomData))
 }
 
 /// Answers with an `R` that is in the call's format already.

@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use quorra_core::format::PROTECTIONS;
-use quorra_core::replica::Request as Question;
+use quorra_core::replica::Request as ReplicaRequest;
 use quorra_core::time::{Duration, WallTime};
 
 use super::unary::{Context, Next, Unread, ask};
@@ -17,7 +17,9 @@ pub(super) fn upgrade(
     if !request.read()?.finalize {
         return call.answer(status(call.view));
     }
-    ask(Question::FinalizeUpgrade, |reply, call| reply.and_then(|_| call.answer(status(call.view))))
+    ask(ReplicaRequest::FinalizeUpgrade, |reply, call| {
+        reply.and_then(|_| call.answer(status(call.view)))
+    })
 }
 
 fn millis(duration: Duration) -> i64 {

@@ -2,7 +2,7 @@
 
 mod auth;
 mod cluster;
-mod contest;
+mod concurrency;
 mod health;
 mod kv;
 mod lease;
@@ -11,7 +11,7 @@ mod watch;
 
 pub use auth::*;
 pub use cluster::*;
-pub use contest::*;
+pub use concurrency::*;
 pub use health::*;
 pub use kv::*;
 pub use lease::*;

@@ -32,7 +32,7 @@ fn storage() -> Vec<Row> {
                 "The cluster [rejects writes that add data](../runbooks/memory-limit.md). The member \
                  at its limit also rejects new watches, and accepts at most {} client \
                  connections.",
-                count(integer("net/src/host/anteroom.rs", "CONNECTIONS_WHEN_SHORT"))
+                count(integer("net/src/host/unauthenticated_peers.rs", "CONNECTIONS_WHEN_SHORT"))
             ),
         ),
         row(
@@ -493,7 +493,7 @@ fn authentication() -> Vec<Row> {
         ),
         row(
             "Length of a token",
-            size(integer("net/src/api/v3/rights.rs", "TOKEN_BYTES_MAX")),
+            size(integer("net/src/api/v3/authorization.rs", "TOKEN_BYTES_MAX")),
             "The token is not accepted.",
         ),
         row(

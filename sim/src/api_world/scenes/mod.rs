@@ -2,7 +2,7 @@
 //!
 //! Every response is still compared with the models. A scene adds its own checks of times and counts.
 
-mod contests;
+mod concurrency;
 mod fairness;
 mod large_revision;
 mod limits;

@@ -9,7 +9,7 @@
 //! | [`Change`] | an administrator's change, validated when it is applied |
 //! | [`Permission`], `coverage` | key ranges as granted, and merged for lookup |
 //! | [`Caller`] | the identity of a request, which is stored in its command |
-//! | `rights` | the permissions that each request requires |
+//! | `authorization` | the permissions that each request requires |
 //! | `record` | the encoding of users and roles, for checkpoints and hashes |
 //!
 //! **Permissions are checked when a write is applied**, so every member refuses a write whose permission was
@@ -25,6 +25,7 @@
 //!
 //! [`limits::V3_AUTH_BYTES_MAX`]: crate::limits::V3_AUTH_BYTES_MAX
 
+mod authorization;
 mod cache;
 mod caller;
 mod change;
@@ -32,7 +33,6 @@ mod coverage;
 mod permission;
 mod query;
 pub(in crate::store) mod record;
-mod rights;
 
 use alloc::collections::BTreeMap;
 use alloc::rc::Rc;

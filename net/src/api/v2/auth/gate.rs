@@ -17,7 +17,7 @@
 //! A member that has just started may not know yet whether authentication is enabled, so requests wait until
 //! the replica has caught up.
 
-use quorra_core::replica::{self, Read, Reply, Request as Question, Response as Content};
+use quorra_core::replica::{self, Read, Reply, Request as ReplicaRequest, Response as Content};
 use quorra_core::store::v2::auth::{Auth, Caller, ChangeError, Claim};
 
 use super::{basic, failed, not_permitted, of_cluster};
@@ -46,7 +46,7 @@ enum Check {
     /// The member must catch up to learn whether authentication is enabled. The request then starts over.
     CatchingUp { request: Request, path: Vec<u8> },
     /// A key request waits for its password to be verified.
-    Key { claim: Claim, question: Box<Question>, exchange: Box<dyn Exchange> },
+    Key { claim: Claim, replica_request: Box<ReplicaRequest>, exchange: Box<dyn Exchange> },
     /// An administrative request waits for its password to be verified, and is routed afterwards.
     Administrator { claim: Claim, request: Request, path: Vec<u8> },
     /// The request is running. `claim`, if set, is attached to its further requests to the replica.
@@ -103,7 +103,7 @@ pub(in crate::api::v2) fn guard_key(
     if is_open(view) {
         return owned(request, key, begun, view);
     }
-    let (Outcome::Ask(question), Some(exchange)) = begun else { return begun };
+    let (Outcome::Ask(replica_request), Some(exchange)) = begun else { return begun };
     let behind = Behind::Keys;
     if !view.replica.has_caught_up() {
         return catch_up(request, path, behind);
@@ -112,13 +112,13 @@ pub(in crate::api::v2) fn guard_key(
     match said(&request.headers, view) {
         Said::Known(caller) => {
             let claim = claim(caller);
-            let outcome = on_behalf(Some(&claim), Outcome::Ask(question));
+            let outcome = on_behalf(Some(&claim), Outcome::Ask(replica_request));
             let stage = Check::Through { claim: Some(claim), exchange };
             (outcome, Some(Box::new(Gate { behind, stage })))
         }
         Said::Claimed(user, password) => {
             let claim = claim(Caller::User(user.clone()));
-            let stage = Check::Key { claim, question, exchange };
+            let stage = Check::Key { claim, replica_request, exchange };
             authenticate(user, password, Gate { behind, stage }, view)
         }
         Said::Nonsense => respond(refused(behind, view)),
@@ -134,8 +134,9 @@ fn claim(request: &Request, key: &[u8], caller: Caller) -> Claim {
 /// The caller is the user that the client certificate names, or else a guest, because passwords are not
 /// verified while authentication is disabled.
 fn owned(request: &Request, key: &[u8], begun: Begun, view: View<'_>) -> Begun {
-    let asked = if let Outcome::Ask(question) = &begun.0 { Some(&**question) } else { None };
-    if !matches!(asked, Some(Question::Read(Read::V2Watch(_)))) {
+    let asked =
+        if let Outcome::Ask(replica_request) = &begun.0 { Some(&**replica_request) } else { None };
+    if !matches!(asked, Some(ReplicaRequest::Read(Read::V2Watch(_)))) {
         return begun;
     }
     let caller = match said(&request.headers, view) {
@@ -179,7 +180,10 @@ pub(in crate::api::v2) fn await_catch_up(request: &Request, path: &[u8]) -> Begu
 
 fn catch_up(request: &Request, path: &[u8], behind: Behind) -> Begun {
     let stage = Check::CatchingUp { request: request.clone(), path: path.to_vec() };
-    (Outcome::Ask(Box::new(Question::Read(Read::CaughtUp))), Some(Box::new(Gate { behind, stage })))
+    (
+        Outcome::Ask(Box::new(ReplicaRequest::Read(Read::CaughtUp))),
+        Some(Box::new(Gate { behind, stage })),
+    )
 }
 
 fn authenticate(
@@ -188,8 +192,8 @@ fn authenticate(
     gate: Gate,
     view: View<'_>,
 ) -> Begun {
-    let question = Question::Authenticate { user, password, asker: view.asker };
-    (Outcome::Ask(Box::new(question)), Some(Box::new(gate)))
+    let replica_request = ReplicaRequest::Authenticate { user, password, asker: view.asker };
+    (Outcome::Ask(Box::new(replica_request)), Some(Box::new(gate)))
 }
 
 fn administer(request: &Request, path: &[u8], claim: Claim, view: View<'_>) -> Begun {
@@ -207,7 +211,7 @@ fn administer(request: &Request, path: &[u8], claim: Claim, view: View<'_>) -> B
 fn on_behalf(claim: Option<&Claim>, outcome: Outcome) -> Outcome {
     match (claim, outcome) {
         (Some(claim), Outcome::Ask(request)) => {
-            Outcome::Ask(Box::new(Question::OnBehalf { claim: claim.clone(), request }))
+            Outcome::Ask(Box::new(ReplicaRequest::OnBehalf { claim: claim.clone(), request }))
         }
         (_, outcome) => outcome,
     }
@@ -251,8 +255,8 @@ impl Gate {
                 let begun = v2::begin(&request, &path, view);
                 self.follow(None, begun)
             }
-            Check::Key { claim, question, exchange } => {
-                let outcome = on_behalf(Some(&claim), Outcome::Ask(question));
+            Check::Key { claim, replica_request, exchange } => {
+                let outcome = on_behalf(Some(&claim), Outcome::Ask(replica_request));
                 self.follow(Some(claim), (outcome, Some(exchange)))
             }
             Check::Administrator { claim, request, path } => {

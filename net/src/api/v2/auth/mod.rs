@@ -15,7 +15,9 @@ mod body;
 mod gate;
 mod print;
 
-use quorra_core::replica::{Failure, Password, Reply, Request as Question, Response as Content};
+use quorra_core::replica::{
+    Failure, Password, Reply, Request as ReplicaRequest, Response as Content,
+};
 use quorra_core::store::v2::auth::{Access, Change, ChangeError, Changed};
 
 use self::body::{RoleBody, UserBody};
@@ -93,8 +95,8 @@ pub(super) fn begin(request: &Request, rest: &[u8], view: View<'_>) -> Begun {
     };
     match asked {
         Ok(Asked { change, password, exchange }) => {
-            let question = Question::V2Auth { change, password };
-            (Outcome::Ask(Box::new(question)), Some(Box::new(exchange)))
+            let replica_request = ReplicaRequest::V2Auth { change, password };
+            (Outcome::Ask(Box::new(replica_request)), Some(Box::new(exchange)))
         }
         Err(response) => respond(of_cluster(response, view)),
     }

@@ -13,7 +13,7 @@ use quorra_core::store::v3::{Answer, Range, RangeAnswer, Write};
 
 use super::error::Error;
 use super::task::Port;
-use crate::api::v3::rights::{self, TOKEN_BYTES_MAX};
+use crate::api::v3::authorization::{self, TOKEN_BYTES_MAX};
 use crate::api::v3::unary::unasked;
 use crate::api::{View, v2};
 use crate::http::Headers;
@@ -40,7 +40,7 @@ pub(super) fn credential(
         return Credential::Password(Box::new((user, password, view.asker)));
     }
     let bearer = header.split_at_checked(7).filter(|it| it.0.eq_ignore_ascii_case(b"Bearer "));
-    Credential::Token(rights::text_of(bearer.map_or(header, |it| it.1)).into())
+    Credential::Token(authorization::text_of(bearer.map_or(header, |it| it.1)).into())
 }
 
 pub(super) struct Client {
@@ -129,7 +129,7 @@ impl Client {
             return Ok(Some(Credential::None));
         };
         if self.verified_at != Some(revision) {
-            let check = rights::by_client(&self.credential, Request::Permission(Need::Name));
+            let check = authorization::by_client(&self.credential, Request::Permission(Need::Name));
             let result = self.send(Box::new(check)).await.map(drop);
             // The password may have just been set through another member.
             if matches!(result, Err(Error::Auth(_)))

@@ -20,7 +20,7 @@ use super::response::{self, Style};
 use super::wait::Changes;
 use crate::api::v3::method::Route;
 use crate::api::v3::traced::Traced;
-use crate::api::v3::{rights, sent_bytes};
+use crate::api::v3::{authorization, sent_bytes};
 use crate::api::{self, Begun, Exchange, Left, Outcome, View};
 use crate::grpc::Code;
 use crate::http::{Body, LazyBody, Method, Request, Response};
@@ -54,8 +54,8 @@ pub(super) struct Facts {
 impl Facts {
     fn of(view: View<'_>) -> Self {
         Self {
-            is_open: rights::are_open(view),
-            auth_revision: rights::rules(view),
+            is_open: authorization::are_open(view),
+            auth_revision: authorization::rules(view),
             has_leases: view.replica.state().v3().leases_len() > 0,
         }
     }
@@ -259,8 +259,8 @@ impl Exchange for Task {
         self.resume(view)
     }
 
-    fn on_reply_to(&mut self, question: u32, reply: Reply, view: View<'_>) -> Outcome {
-        if self.awaited == Some(question) {
+    fn on_reply_to(&mut self, request_number: u32, reply: Reply, view: View<'_>) -> Outcome {
+        if self.awaited == Some(request_number) {
             return self.on_reply(reply, view);
         }
         self.port.0.changes.set(self.port.0.changes.get().with(&reply.outcome));

@@ -1,16 +1,18 @@
 //! Authorizes a diagnostics call against the current state. Each API's users protect its keys, as
-//! in the table in module `rights`.
+//! in the table in module `authorization`.
 
-use quorra_core::replica::{Credential, Need, Reply, Request as Question, Response as Content};
+use quorra_core::replica::{
+    Credential, Need, Reply, Request as ReplicaRequest, Response as Content,
+};
 use quorra_core::store::v2::Path;
 use quorra_core::store::v2::auth::{Access, Caller, Claim};
 use quorra_core::store::v3::Interval;
 
 use crate::api::View;
 use crate::api::v2::{self, Said};
+use crate::api::v3::authorization;
 use crate::api::v3::errors::{self, Denial};
 use crate::api::v3::format::Format;
-use crate::api::v3::rights;
 use crate::grpc::{Code, Status};
 use crate::http::Headers;
 
@@ -50,17 +52,19 @@ pub(super) struct Guard {
 
 impl Guard {
     pub(super) fn new(right: Right, format: Format, headers: &Headers, view: View<'_>) -> Self {
-        let v3 = match rights::credential(format, headers, view) {
+        let v3 = match authorization::credential(format, headers, view) {
             // The name in a certificate counts for the calls that the gateway lets pass with one.
             Credential::None if right == Right::V3(Need::Name) => {
-                rights::credential(Format::Grpc, headers, view)
+                authorization::credential(Format::Grpc, headers, view)
             }
             shown => shown,
         };
         let length = headers.first("authorization").map_or(0, <[u8]>::len);
         let said = match right {
             // What is too long for a token is not kept as a password either.
-            Right::V3(Need::Name) if length <= rights::TOKEN_BYTES_MAX => v2::said(headers, view),
+            Right::V3(Need::Name) if length <= authorization::TOKEN_BYTES_MAX => {
+                v2::said(headers, view)
+            }
             Right::V3(_) => Said::Known(Caller::Guest),
             _ => v2::said(headers, view),
         };
@@ -68,17 +72,17 @@ impl Guard {
     }
 
     /// The request to the replica whose reply [`Self::judge`] needs, if any.
-    pub(super) fn question(&self, view: View<'_>) -> Option<Question> {
+    pub(super) fn replica_request(&self, view: View<'_>) -> Option<ReplicaRequest> {
         if let Some(need) = self.need_of_v3(view) {
             let password = self.password(view).filter(|_| need == Need::Name);
             let shown = password.as_ref().unwrap_or(&self.v3);
-            return Some(rights::by_client(shown, Question::Permission(need)));
+            return Some(authorization::by_client(shown, ReplicaRequest::Permission(need)));
         }
         if matches!(self.right, Right::V3(_)) {
             return None;
         }
         let Said::Claimed(user, password) = &self.said else { return None };
-        view.replica.state().v2().auth().is_enabled().then(|| Question::Authenticate {
+        view.replica.state().v2().auth().is_enabled().then(|| ReplicaRequest::Authenticate {
             user: user.clone(),
             password: password.clone(),
             asker: view.asker,
@@ -145,7 +149,7 @@ impl Guard {
 
     /// The v3 permission to check. None if v3 authentication is disabled or does not apply.
     fn need_of_v3(&self, view: View<'_>) -> Option<Need> {
-        rights::rules(view)?;
+        authorization::rules(view)?;
         match &self.right {
             Right::V3(need) => Some(need.clone()),
             Right::BothTrees => Some(Need::Root),

@@ -26,7 +26,7 @@ use std::rc::Rc;
 
 use bytes::BytesMut;
 use prost::Message as _;
-use quorra_core::replica::{Failure, Need, Read, Reply, Request as Question};
+use quorra_core::replica::{Failure, Need, Read, Reply, Request as ReplicaRequest};
 use quorra_core::time::{Duration, Instant, WallTime};
 
 pub(super) use self::cluster::span;
@@ -169,10 +169,13 @@ fn begin<Q: Query>(stream: Stream, request: &Request, view: View<'_>) -> Begun {
 
 impl<Q: Query> Call<Q> {
     fn begin_step(&mut self, view: View<'_>) -> Outcome {
-        let Some(question) = self.guard.question(view) else { return self.go_on(None, view) };
+        let Some(replica_request) = self.guard.replica_request(view) else {
+            return self.go_on(None, view);
+        };
         self.stage = Stage::Permission;
-        self.is_admitted |= matches!(question.asked(), Question::Permission(Need::Keys(_)));
-        Outcome::Ask(Box::new(question))
+        self.is_admitted |=
+            matches!(replica_request.asked(), ReplicaRequest::Permission(Need::Keys(_)));
+        Outcome::Ask(Box::new(replica_request))
     }
 
     /// `reply` is the result of the replica's authorization check, if there was one.
@@ -206,7 +209,7 @@ impl<Q: Query> Call<Q> {
         if is_metered && self.scan.is_some() && !self.is_admitted {
             // The host applies limits to requests for the replica. This one needs no work there.
             (self.stage, self.is_admitted) = (Stage::Admission, true);
-            return Ok(Outcome::Ask(Box::new(Question::Read(Read::CaughtUp))));
+            return Ok(Outcome::Ask(Box::new(ReplicaRequest::Read(Read::CaughtUp))));
         }
         Q::on_authorized(&mut self.state, &self.guard, view);
         let looked = &view.statistics.requests.looked;

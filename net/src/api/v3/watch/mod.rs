@@ -34,7 +34,7 @@ use self::page::Page;
 pub(crate) use self::shared::SharedEvents;
 use super::format::{Format, of_member};
 use super::stream::Stream;
-use super::{errors, rights};
+use super::{authorization, errors};
 use crate::api::{Begun, Exchange, Left, Outcome, Preparation, View};
 use crate::grpc::TOO_MANY_REQUESTS;
 use crate::http::Request;
@@ -136,7 +136,7 @@ pub(super) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun 
         leaves_at: leaves.then(|| view.now.monotonic + CUT_OFF_STAY),
         compacted: view.replica.state().v3().compact_revision(),
         stream,
-        credential: rights::credential(format, &request.headers, view),
+        credential: authorization::credential(format, &request.headers, view),
         cursors: BTreeMap::new(),
         interval_bytes: 0,
         next_id: 0,
@@ -414,10 +414,10 @@ impl Watches {
         self.cursors.insert(id, cursor);
         self.late.insert(id);
         self.opening = Some(id);
-        let question = replica::Request::Read(Read::V3Watch { number: id, interval });
+        let replica_request = replica::Request::Read(Read::V3Watch { number: id, interval });
         // The credential is always attached, because authentication may be enabled later.
-        let question = Box::new(rights::by_client(&self.credential, question));
-        if self.is_known { Outcome::Add(question) } else { Outcome::Ask(question) }
+        let replica_request = Box::new(authorization::by_client(&self.credential, replica_request));
+        if self.is_known { Outcome::Add(replica_request) } else { Outcome::Ask(replica_request) }
     }
 
     fn free_id(&mut self) -> i64 {

@@ -15,15 +15,15 @@ const VERSION_RETRY: Duration = Duration::from_secs(5);
 /// How long an alarm may take to be applied before it is raised again.
 const ALARM_RETRY: Duration = Duration::from_secs(1);
 
-/// When each duty is due again.
+/// When each proposal is due again.
 #[derive(Default)]
-pub(crate) struct Duties {
+pub(crate) struct PeriodicProposals {
     sync_due: Instant,
     version_due: Instant,
     alarm_due: Instant,
 }
 
-impl Duties {
+impl PeriodicProposals {
     /// The next command that the leader should propose, if one is due. `time` is the cluster time.
     pub(crate) fn due(
         &mut self,

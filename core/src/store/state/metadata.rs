@@ -29,7 +29,7 @@ use crate::time::WallTime;
 
 /// Everything that is replicated apart from the two stores.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::store) struct Particulars {
+pub(in crate::store) struct ClusterMetadata {
     pub(in crate::store) membership: Membership,
     pub(in crate::store) cluster_version: Option<String>,
     /// The timestamp of the newest command. A new leader continues the cluster's time from it.
@@ -65,67 +65,67 @@ impl State {
     /// The members.
     #[must_use]
     pub fn membership(&self) -> &Membership {
-        &self.particulars.membership
+        &self.metadata.membership
     }
 
     /// The [format level](crate::format) that the cluster uses.
     #[must_use]
     pub fn level(&self) -> Level {
-        self.particulars.level
+        self.metadata.level
     }
 
     /// Whether members serve the v2 API only if they are told to explicitly.
     #[must_use]
     pub fn is_v2_closed(&self) -> bool {
-        self.particulars.is_v2_closed
+        self.metadata.is_v2_closed
     }
 
     /// The alarms that were raised and not disarmed.
     #[must_use]
     pub fn alarms(&self) -> &Alarms {
-        &self.particulars.alarms
+        &self.metadata.alarms
     }
 
     /// The limits of clients.
     #[must_use]
     pub fn client_limits(&self) -> &ClientLimits {
-        &self.particulars.client_limits
+        &self.metadata.client_limits
     }
 
     /// The downgrade that is in progress, if any.
     #[must_use]
     pub fn downgrade(&self) -> &Downgrade {
-        &self.particulars.downgrade
+        &self.metadata.downgrade
     }
 
     /// The Raft configuration: the IDs of voters and learners.
     #[must_use]
     pub fn configuration(&self) -> Configuration {
-        self.particulars.membership.configuration()
+        self.metadata.membership.configuration()
     }
 
     /// The incarnation in which a member last published its name and client URLs, if it ever has.
     #[must_use]
     pub fn published_in(&self, member: MemberId) -> Option<Incarnation> {
-        self.particulars.published_in.get(&member).copied()
+        self.metadata.published_in.get(&member).copied()
     }
 
     /// The replicated cluster version, once decided.
     #[must_use]
     pub fn cluster_version(&self) -> Option<&str> {
-        self.particulars.cluster_version.as_deref()
+        self.metadata.cluster_version.as_deref()
     }
 
     /// The key with which members authenticate each other, once a leader has generated it.
     #[must_use]
     pub fn cluster_key(&self) -> Option<&PeerKey> {
-        self.particulars.cluster_key.as_ref()
+        self.metadata.cluster_key.as_ref()
     }
 
     /// The history that this state belongs to, once its first leader has generated the cluster key.
     #[must_use]
     pub fn history(&self) -> Option<History> {
-        let (key, lineage) = (self.cluster_key()?, self.particulars.lineage);
+        let (key, lineage) = (self.cluster_key()?, self.metadata.lineage);
         let forced = lineage.and_then(|it| it.forced);
         let id = forced.unwrap_or_else(|| marker::history_id(key, self.membership()));
         Some(History { id, parent: lineage.map(|it| it.parent) })
@@ -135,40 +135,40 @@ impl State {
     /// log entry.
     #[must_use]
     pub fn backed_up_parent(&self) -> Option<crate::history::Fork> {
-        let lineage = self.particulars.lineage.filter(|it| it.forced.is_none())?;
+        let lineage = self.metadata.lineage.filter(|it| it.forced.is_none())?;
         Some(lineage.parent).filter(|parent| parent.index.0 > 0)
     }
 
     /// Where the cluster is backed up, and with which key. None below format level 3.
     #[must_use]
     pub fn backup_record(&self) -> Option<&backup::Record> {
-        self.particulars.backup.as_deref()
+        self.metadata.backup.as_deref()
     }
 
     /// v3's users and roles.
     #[must_use]
     pub fn v3_auth(&self) -> &Auth {
-        &self.particulars.auth
+        &self.metadata.auth
     }
 
     /// The names of the users who have written to the v3 store.
     #[must_use]
     pub fn authors(&self) -> &Authors {
-        &self.particulars.authors
+        &self.metadata.authors
     }
 
     pub(crate) fn term_marks(&self) -> &TermMarks {
-        &self.particulars.term_marks
+        &self.metadata.term_marks
     }
 
     /// The stamp of the newest command.
     #[must_use]
     pub fn stamp(&self) -> WallTime {
-        self.particulars.stamp
+        self.metadata.stamp
     }
 }
 
-impl Particulars {
+impl ClusterMetadata {
     /// The metadata's part of the state hash.
     pub(super) fn hash(&self) -> u64 {
         let Self {

@@ -11,9 +11,9 @@ use quorra_core::store::v3::{Answer, Interval, RangeAnswer, Reached, Record};
 use quorra_core::time::Instant;
 
 use super::{WATCH, ask, queue};
+use crate::api::v3::authorization;
 use crate::api::v3::errors;
 use crate::api::v3::format::of_member;
-use crate::api::v3::rights;
 use crate::api::v3::stream::Stream;
 use crate::api::{Begun, Exchange, Left, Outcome, View};
 use crate::http::Request;
@@ -45,16 +45,16 @@ enum Leadership {
 /// Begins a stream.
 pub(in crate::api::v3) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun {
     let format = stream.format;
-    let credential = rights::credential(format, &request.headers, view);
+    let credential = authorization::credential(format, &request.headers, view);
     let proto::LeaderRequest { name } = match format.read(&request.body) {
         Ok(request) => request,
         Err(status) => return (stream.end(Err(status), view), None),
     };
-    let question =
+    let replica_request =
         replica::Request::Read(Read::V3Watch { number: WATCH, interval: queue::all(&name).into() });
     let observer =
         Observer { stream, name, stage: Leadership::Asking, is_stale: false, credential };
-    (ask(&observer.credential, question, view), Some(Box::new(observer)))
+    (ask(&observer.credential, replica_request, view), Some(Box::new(observer)))
 }
 
 impl Exchange for Observer {

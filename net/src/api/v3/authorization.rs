@@ -20,7 +20,9 @@
 //! request is proposed in that user's name, and is authorized again when it is applied.
 
 use bytes::Bytes;
-use quorra_core::replica::{Credential, Failure, Read, Request as Question, Response as Content};
+use quorra_core::replica::{
+    Credential, Failure, Read, Request as ReplicaRequest, Response as Content,
+};
 use quorra_core::store::command::Body;
 use quorra_core::store::v2::auth::{Caller, Claim};
 use quorra_core::store::v3::auth::Refusal;
@@ -36,9 +38,9 @@ use crate::http::Headers;
 #[derive(Debug)]
 pub(super) enum Held {
     /// The member must catch up to learn whether authentication is enabled.
-    CatchingUp { headers: Headers, credential: Credential, question: Box<Question> },
+    CatchingUp { headers: Headers, credential: Credential, replica_request: Box<ReplicaRequest> },
     /// The caller's password is being checked.
-    Checking { caller: Caller, question: Box<Question> },
+    Checking { caller: Caller, replica_request: Box<ReplicaRequest> },
 }
 
 /// Longer tokens are discarded, because a header may be a megabyte and a long-lived call keeps its
@@ -46,7 +48,7 @@ pub(super) enum Held {
 pub(super) const TOKEN_BYTES_MAX: usize = 8 << 10;
 
 /// The request to submit first, and the request that is held until its reply.
-type Next = (Question, Option<Held>);
+type Next = (ReplicaRequest, Option<Held>);
 
 /// The client's token or, without one, the name in its certificate.
 pub(super) fn credential(format: Format, headers: &Headers, view: View<'_>) -> Credential {
@@ -88,8 +90,11 @@ pub(super) fn rules(view: View<'_>) -> Option<u64> {
 }
 
 /// Attaches the client's credential to a request.
-pub(super) fn by_client(credential: &Credential, question: Question) -> Question {
-    Question::ByClient { credential: credential.clone(), request: Box::new(question) }
+pub(super) fn by_client(
+    credential: &Credential,
+    replica_request: ReplicaRequest,
+) -> ReplicaRequest {
+    ReplicaRequest::ByClient { credential: credential.clone(), request: Box::new(replica_request) }
 }
 
 /// Begins to authorize a request.
@@ -97,37 +102,37 @@ pub(super) fn by_client(credential: &Credential, question: Question) -> Question
 /// # Errors
 /// The caller is denied.
 pub(super) fn check(
-    question: Question,
+    replica_request: ReplicaRequest,
     credential: &Credential,
     headers: &Headers,
     view: View<'_>,
 ) -> Result<Next, Status> {
     let is_shared = matches!(
-        question,
-        Question::Write(Body::Membership(_) | Body::ClientLimit(_))
-            | Question::V3Auth { .. }
-            | Question::FinalizeUpgrade
+        replica_request,
+        ReplicaRequest::Write(Body::Membership(_) | Body::ClientLimit(_))
+            | ReplicaRequest::V3Auth { .. }
+            | ReplicaRequest::FinalizeUpgrade
     );
-    let is_login = matches!(question, Question::V3LogIn { .. });
+    let is_login = matches!(replica_request, ReplicaRequest::V3LogIn { .. });
     let is_open = are_open(view) && (!is_shared || v2::is_open(view));
-    if is_login || (is_open && !is_signed(credential, &question)) {
-        return Ok((question, None));
+    if is_login || (is_open && !is_signed(credential, &replica_request)) {
+        return Ok((replica_request, None));
     }
     if !is_shared || view.replica.state().v3_auth().is_enabled() {
-        return Ok((by_client(credential, question), None));
+        return Ok((by_client(credential, replica_request), None));
     }
-    let question = Box::new(question);
+    let replica_request = Box::new(replica_request);
     if !view.replica.has_caught_up() {
         let (headers, credential) = (headers.clone(), credential.clone());
-        let held = Held::CatchingUp { headers, credential, question };
-        return Ok((Question::Read(Read::CaughtUp), Some(held)));
+        let held = Held::CatchingUp { headers, credential, replica_request };
+        return Ok((ReplicaRequest::Read(Read::CaughtUp), Some(held)));
     }
     match v2::said(headers, view) {
-        Said::Known(caller) => on_behalf(caller, question, view),
+        Said::Known(caller) => on_behalf(caller, replica_request, view),
         Said::Claimed(user, password) => {
-            let held = Held::Checking { caller: Caller::User(user.clone()), question };
+            let held = Held::Checking { caller: Caller::User(user.clone()), replica_request };
             let asker = view.asker;
-            Ok((Question::Authenticate { user, password, asker }, Some(held)))
+            Ok((ReplicaRequest::Authenticate { user, password, asker }, Some(held)))
         }
         Said::Nonsense => Err(Denial::WrongPassword.into()),
     }
@@ -135,15 +140,15 @@ pub(super) fn check(
 
 /// Whether a write should record its author. A certificate names one even while authentication is
 /// disabled.
-fn is_signed(credential: &Credential, question: &Question) -> bool {
+fn is_signed(credential: &Credential, replica_request: &ReplicaRequest) -> bool {
     matches!(credential, Credential::Certificate(name) if !name.is_empty())
         && matches!(
-            question,
-            Question::Write(Body::V3(_)) | Question::Write(Body::LeaseRevoke { .. })
+            replica_request,
+            ReplicaRequest::Write(Body::V3(_)) | ReplicaRequest::Write(Body::LeaseRevoke { .. })
         )
 }
 
-fn on_behalf(caller: Caller, request: Box<Question>, view: View<'_>) -> Result<Next, Status> {
+fn on_behalf(caller: Caller, request: Box<ReplicaRequest>, view: View<'_>) -> Result<Next, Status> {
     if caller == Caller::Guest {
         return Err(errors::of_auth(Refusal::Nameless));
     }
@@ -151,7 +156,7 @@ fn on_behalf(caller: Caller, request: Box<Question>, view: View<'_>) -> Result<N
         return Err(Denial::NotPermitted.into());
     }
     let claim = Claim { caller, slash: false, recursive: false };
-    Ok((Question::OnBehalf { claim, request }, None))
+    Ok((ReplicaRequest::OnBehalf { claim, request }, None))
 }
 
 impl Held {
@@ -165,11 +170,11 @@ impl Held {
         view: View<'_>,
     ) -> Result<Next, Status> {
         match (self, said.as_ref().map_err(|failure| errors::of_replica(*failure))?) {
-            (Self::CatchingUp { headers, credential, question }, _) => {
-                check(*question, &credential, &headers, view)
+            (Self::CatchingUp { headers, credential, replica_request }, _) => {
+                check(*replica_request, &credential, &headers, view)
             }
-            (Self::Checking { caller, question }, Content::Authenticated(true)) => {
-                on_behalf(caller, question, view)
+            (Self::Checking { caller, replica_request }, Content::Authenticated(true)) => {
+                on_behalf(caller, replica_request, view)
             }
             (Self::Checking { .. }, _) => Err(Denial::WrongPassword.into()),
         }

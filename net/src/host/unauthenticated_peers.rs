@@ -19,9 +19,9 @@ const PLACES: usize = PEER_CONNECTIONS_RESERVED / 2;
 
 /// The unauthenticated connections, each with its remote IP address.
 #[derive(Debug, Default)]
-pub(super) struct Anteroom(BTreeMap<ConnectionId, Box<str>>);
+pub(super) struct UnauthenticatedPeers(BTreeMap<ConnectionId, Box<str>>);
 
-impl Anteroom {
+impl UnauthenticatedPeers {
     /// Adds a connection, and returns the one to evict, if any.
     fn enter(&mut self, connection: ConnectionId, remote: &str) -> Option<ConnectionId> {
         let address = remote.rsplit_once(':').map_or(remote, |(address, _)| address);
@@ -77,10 +77,10 @@ impl Host {
 
     fn give_place(&mut self, now: Now, id: ConnectionId, remote: &str) {
         let (connections, links) = (&self.clients.connections, &self.links);
-        self.anteroom.0.retain(|id, _| {
+        self.unauthenticated_peers.0.retain(|id, _| {
             connections.contains_key(id) || links.contains(*id) && links.peer_of(*id).is_none()
         });
-        match self.anteroom.enter(id, remote) {
+        match self.unauthenticated_peers.enter(id, remote) {
             Some(leaves) if self.links.contains(leaves) => {
                 self.links.give_way(now.monotonic, leaves);
             }
@@ -97,18 +97,21 @@ mod tests {
     /// Idle or slow connections must not occupy every slot and lock out a restarted member.
     #[test]
     fn who_comes_gets_a_place_from_the_address_that_has_the_most() {
-        let mut anteroom = Anteroom::default();
-        assert_eq!(anteroom.enter(ConnectionId(0), "10.0.0.1:1"), None);
+        let mut unauthenticated_peers = UnauthenticatedPeers::default();
+        assert_eq!(unauthenticated_peers.enter(ConnectionId(0), "10.0.0.1:1"), None);
         for id in 1..PLACES as u64 {
-            assert_eq!(anteroom.enter(ConnectionId(id), &format!("10.0.0.9:{id}")), None);
+            assert_eq!(
+                unauthenticated_peers.enter(ConnectionId(id), &format!("10.0.0.9:{id}")),
+                None
+            );
         }
         for id in 0..500 {
-            let leaves = anteroom.enter(ConnectionId(1_000 + id), "10.0.0.9:7");
+            let leaves = unauthenticated_peers.enter(ConnectionId(1_000 + id), "10.0.0.9:7");
             assert!(leaves.is_some_and(|leaves| leaves != ConnectionId(0)), "{leaves:?}");
         }
-        assert!(anteroom.enter(ConnectionId(2_000), "10.0.0.2:1").is_some());
-        let mut stay = anteroom.0.keys();
+        assert!(unauthenticated_peers.enter(ConnectionId(2_000), "10.0.0.2:1").is_some());
+        let mut stay = unauthenticated_peers.0.keys();
         assert_eq!(stay.next(), Some(&ConnectionId(0)), "nobody pushes another address out");
-        assert_eq!(anteroom.0.len(), PLACES);
+        assert_eq!(unauthenticated_peers.0.len(), PLACES);
     }
 }

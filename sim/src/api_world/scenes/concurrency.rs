@@ -29,7 +29,7 @@ struct Contender {
 }
 
 #[derive(Default)]
-struct Contest {
+struct Contention {
     /// The value and the lease of each key in the queue.
     keys: BTreeMap<Bytes, (Bytes, i64)>,
     waiting: Vec<Contender>,
@@ -41,41 +41,41 @@ fn key_of(lease: i64) -> Bytes {
 
 impl Session<'_> {
     pub(super) fn contend(&mut self) -> Verdict {
-        let mut contest = Contest::default();
+        let mut contention = Contention::default();
         for _ in 0..30 {
             let (lease, queue) = (self.world.chance.pick(&LEASES), self.queue());
             let chosen = queue.get(self.world.chance.pick(&[0, 0, 1, 2])).cloned();
             match (self.world.chance.index(12), chosen) {
-                (0..2, _) if !contest.waiting.is_empty() => self.leave(&mut contest)?,
+                (0..2, _) if !contention.waiting.is_empty() => self.leave(&mut contention)?,
                 (2, Some(KeyValue { lease: id, .. })) => {
                     self.send_v3_as(
                         Client::default(),
                         v3::Request::Revoke(proto::LeaseRevokeRequest { id }),
                     );
-                    contest.keys.retain(|_, (_, lease)| *lease != id);
+                    contention.keys.retain(|_, (_, lease)| *lease != id);
                 }
-                (3..7, Some(kv)) => self.act_as_holder(&mut contest, &kv)?,
-                (7, _) => self.enter(&mut contest, 0)?,
+                (3..7, Some(kv)) => self.act_as_holder(&mut contention, &kv)?,
+                (7, _) => self.enter(&mut contention, 0)?,
                 _ => {
                     self.send_v3_as(Client::default(), grant(lease, 60));
                     self.settle()?;
-                    self.enter(&mut contest, lease)?;
+                    self.enter(&mut contention, lease)?;
                 }
             }
-            self.pause_contest()?;
-            self.check_contest(&mut contest).under(Rule::Explained)?;
+            self.pause_contention()?;
+            self.check_contention(&mut contention).under(Rule::Explained)?;
         }
-        while !contest.waiting.is_empty() {
-            self.leave(&mut contest)?;
-            self.pause_contest()?;
-            self.check_contest(&mut contest).under(Rule::Explained)?;
+        while !contention.waiting.is_empty() {
+            self.leave(&mut contention)?;
+            self.pause_contention()?;
+            self.check_contention(&mut contention).under(Rule::Explained)?;
         }
         self.send_v3_as(Client::default(), super::delete(NAME, "\u{80}"));
         Ok(())
     }
 
     /// Lets the member finish the steps that follow from a call.
-    fn pause_contest(&mut self) -> Verdict {
+    fn pause_contention(&mut self) -> Verdict {
         self.wait(60 * MILLISECOND)?;
         self.settle()
     }
@@ -88,7 +88,7 @@ impl Session<'_> {
         queue.into_iter().map(|kv| KeyValue::clone(kv)).collect()
     }
 
-    fn call_contest(&mut self, method: &str, message: &impl Declared) -> Token {
+    fn call_concurrency_api(&mut self, method: &str, message: &impl Declared) -> Token {
         let package = if method.starts_with("Lock/") { "v3lockpb" } else { "v3electionpb" };
         self.send_scripted(v3::grpc(
             format!("/{package}.{method}"),
@@ -103,41 +103,49 @@ impl Session<'_> {
 
     /// Calls `Lock` or `Campaign`. If `given` is 0, the member grants a lease. An existing key keeps
     /// its place in the queue.
-    fn enter(&mut self, contest: &mut Contest, given: i64) -> Verdict {
+    fn enter(&mut self, contention: &mut Contention, given: i64) -> Verdict {
         let before = self.world.checker.ledger.newest().v3.leases.clone();
         let (is_campaign, name) = (self.world.chance.per_mille(500), NAME.into());
         let value = Bytes::from(if is_campaign { self.world.chance.pick(&["a", "b"]) } else { "" });
         let token = match is_campaign {
             true => {
                 let campaign = proto::CampaignRequest { name, lease: given, value: value.clone() };
-                self.call_contest("Election/Campaign", &campaign)
+                self.call_concurrency_api("Election/Campaign", &campaign)
             }
-            false => self.call_contest("Lock/Lock", &proto::LockRequest { name, lease: given }),
+            false => {
+                self.call_concurrency_api("Lock/Lock", &proto::LockRequest { name, lease: given })
+            }
         };
-        self.pause_contest()?;
+        self.pause_contention()?;
         let store = &self.world.checker.ledger.newest().v3;
         let granted = store.leases.keys().copied().find(|id| !before.contains_key(id));
         let lease = granted.filter(|_| given == 0).unwrap_or(given);
-        let old = contest.keys.entry(key_of(lease)).or_insert_with(|| (value.clone(), lease));
+        let old = contention.keys.entry(key_of(lease)).or_insert_with(|| (value.clone(), lease));
         if is_campaign {
             old.0 = value;
         }
         let entered = store.newest().keys.get(&key_of(lease)).map(|kv| KeyValue::clone(kv));
         let entered = entered.unwrap_or_default();
-        contest.waiting.push(Contender { token, is_campaign, has_own_lease: given == 0, entered });
+        contention.waiting.push(Contender {
+            token,
+            is_campaign,
+            has_own_lease: given == 0,
+            entered,
+        });
         Ok(())
     }
 
     /// Cancels a waiting call. The member must delete its key, unless another call has written it
     /// since, and must revoke a lease that it granted for the call.
-    fn leave(&mut self, contest: &mut Contest) -> Verdict {
-        let contender = contest.waiting.remove(self.world.chance.index(contest.waiting.len()));
+    fn leave(&mut self, contention: &mut Contention) -> Verdict {
+        let contender =
+            contention.waiting.remove(self.world.chance.index(contention.waiting.len()));
         let is_unchanged = self.queue().contains(&contender.entered);
         if is_unchanged || contender.has_own_lease && self.is_queued(&contender) {
-            contest.keys.remove(&contender.entered.key);
+            contention.keys.remove(&contender.entered.key);
         }
         self.cancel_call(contender.token);
-        self.pause_contest()?;
+        self.pause_contention()?;
         let leases = &self.world.checker.ledger.newest().v3.leases;
         let is_left = contender.has_own_lease && leases.contains_key(&contender.entered.lease);
         Rule::Explained.require(!is_left, || format!("the lease of call {} stays", contender.token))
@@ -148,36 +156,40 @@ impl Session<'_> {
     }
 
     /// Unlocks, resigns or proclaims with a key of the queue, and sometimes with a wrong revision.
-    fn act_as_holder(&mut self, contest: &mut Contest, kv: &KeyValue) -> Verdict {
+    fn act_as_holder(&mut self, contention: &mut Contention, kv: &KeyValue) -> Verdict {
         let (is_right, key) = (self.world.chance.per_mille(700), kv.key.clone());
         let rev = kv.create_revision + i64::from(!is_right);
         let leader = Some(LeaderKey { name: NAME.into(), key: key.clone(), rev, lease: kv.lease });
         let (token, error) = match self.world.chance.index(3) {
             0 => {
-                contest.keys.remove(&key);
-                (self.call_contest("Lock/Unlock", &proto::UnlockRequest { key }), None)
+                contention.keys.remove(&key);
+                (self.call_concurrency_api("Lock/Unlock", &proto::UnlockRequest { key }), None)
             }
             1 => {
-                contest.keys.retain(|it, _| !is_right || *it != key);
-                (self.call_contest("Election/Resign", &proto::ResignRequest { leader }), None)
+                contention.keys.retain(|it, _| !is_right || *it != key);
+                (
+                    self.call_concurrency_api("Election/Resign", &proto::ResignRequest { leader }),
+                    None,
+                )
             }
             _ => {
-                contest.keys.extend(is_right.then(|| (key, ("c".into(), kv.lease))));
+                contention.keys.extend(is_right.then(|| (key, ("c".into(), kv.lease))));
                 let proclaim = proto::ProclaimRequest { leader, value: "c".into() };
                 let error = (!is_right).then(|| (2, "election: not leader".to_owned()));
-                (self.call_contest("Election/Proclaim", &proclaim), error)
+                (self.call_concurrency_api("Election/Proclaim", &proclaim), error)
             }
         };
-        self.pause_contest()?;
+        self.pause_contention()?;
         one_of(&self.result::<proto::UnlockResponse>(token)?.err(), [error]).under(Rule::Explained)
     }
 
-    fn check_contest(&mut self, contest: &mut Contest) -> Verdict {
+    fn check_contention(&mut self, contention: &mut Contention) -> Verdict {
         let queue = self.queue();
         let keys = queue.iter().map(|kv| (kv.key.clone(), (kv.value.clone(), kv.lease)));
-        one_of(&&keys.collect(), [&contest.keys])?;
+        one_of(&&keys.collect(), [&contention.keys])?;
         let first = queue.first().map_or(i64::MAX, |kv| kv.create_revision);
-        for contender in contest.waiting.extract_if(.., |it| it.entered.create_revision <= first) {
+        for contender in contention.waiting.extract_if(.., |it| it.entered.create_revision <= first)
+        {
             let KeyValue { key, create_revision: rev, lease, .. } = contender.entered.clone();
             let won = LeaderKey { name: NAME.into(), key, rev, lease };
             let received = match contender.is_campaign {
@@ -191,12 +203,12 @@ impl Session<'_> {
             let expired = (2, "mutex: session is expired".to_owned());
             one_of(&received, [self.is_queued(&contender).then_some(Some(won)).ok_or(expired)])?;
         }
-        let early = contest.waiting.iter().find(|it| self.finished(it.token).is_some());
+        let early = contention.waiting.iter().find(|it| self.finished(it.token).is_some());
         require(early.is_none(), || {
             format!("m0 answers call {} before its turn", early.map_or(0, |it| it.token))
         })?;
-        let token =
-            self.call_contest("Election/Leader", &proto::LeaderRequest { name: NAME.into() });
+        let token = self
+            .call_concurrency_api("Election/Leader", &proto::LeaderRequest { name: NAME.into() });
         self.await_calls(&[token], "name the leader")?;
         let expected =
             queue.into_iter().next().map(Some).ok_or_else(|| (2, "election: no leader".into()));

@@ -122,7 +122,8 @@ impl HostWorld {
         self.v3_watched.iter().try_for_each(|watch| watch.check(&changes, &compactions))?;
         let window = self.fleet.swarm.knobs.v2_history_events as u64;
         watcher::check(&self.watched, &replay::v2_events(&ledger)?, window).under(Rule::Watch)?;
-        watcher::check_rights(&self.watched, &replay::v2_rules(&ledger)?).under(Rule::Permission)
+        watcher::check_permissions(&self.watched, &replay::v2_rules(&ledger)?)
+            .under(Rule::Permission)
     }
 
     fn await_backup(&mut self) -> Verdict {

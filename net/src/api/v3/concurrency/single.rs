@@ -1,7 +1,7 @@
 //! The `Lock` and `Election` calls that need only one request to the replica.
 
 use bytes::Bytes;
-use quorra_core::replica::{Read, Request as Question, Response as Content};
+use quorra_core::replica::{Read, Request as ReplicaRequest, Response as Content};
 use quorra_core::store::command::Body;
 use quorra_core::store::v3::{Answer, DeleteRange, Interval, Write};
 
@@ -18,7 +18,9 @@ pub(in crate::api::v3) fn unlock(
 ) -> Next<proto::UnlockResponse> {
     let interval = Interval::Key(given(request.read()?.key)?);
     let removal = Write::DeleteRange(DeleteRange { interval, previous: false });
-    ask_store(Question::Write(Body::V3(removal)), |header, _| Ok(proto::UnlockResponse { header }))
+    ask_store(ReplicaRequest::Write(Body::V3(removal)), |header, _| {
+        Ok(proto::UnlockResponse { header })
+    })
 }
 
 pub(in crate::api::v3) fn proclaim(
@@ -46,21 +48,24 @@ pub(in crate::api::v3) fn leader(
     _: Context<'_>,
 ) -> Next<proto::LeaderResponse> {
     let range = queue::first(&request.read()?.name);
-    ask_store(Question::Read(Read::V3Range { range, serializable: false }), |header, answer| {
-        let Answer::Range(range) = answer else { unasked() };
-        match range.records.first() {
-            Some(record) => Ok(proto::LeaderResponse { header, kv: Some(record.into()) }),
-            None => Err(Status::new(Code::Unknown, "election: no leader")),
-        }
-    })
+    ask_store(
+        ReplicaRequest::Read(Read::V3Range { range, serializable: false }),
+        |header, answer| {
+            let Answer::Range(range) = answer else { unasked() };
+            match range.records.first() {
+                Some(record) => Ok(proto::LeaderResponse { header, kv: Some(record.into()) }),
+                None => Err(Status::new(Code::Unknown, "election: no leader")),
+            }
+        },
+    )
 }
 
 /// Submits a request, and drops the codes of its errors as etcd's services do.
 fn ask_store<R: Declared + 'static>(
-    question: Question,
+    replica_request: ReplicaRequest,
     then: fn(Option<ResponseHeader>, Answer) -> Result<R, Status>,
 ) -> Next<R> {
-    ask(question, move |reply, call| {
+    ask(replica_request, move |reply, call| {
         let Content::V3(Ok(answer)) = reply.map_err(errors::without_code)? else { unasked() };
         call.answer(then(call.header_at(answer.revision()).field(), answer)?)
     })

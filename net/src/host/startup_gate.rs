@@ -18,57 +18,61 @@ const REPLIES_MAX: usize = 256;
 
 /// Whether replies are being held.
 #[derive(Debug)]
-pub(super) enum Debut {
+pub(super) enum StartupGate {
     /// Nothing has succeeded under a leader yet.
-    Ahead,
+    Idle,
     /// Requests have succeeded, and their replies are held.
     Waiting { until: Instant, replies: Vec<(RequestId, Reply)> },
     /// Replies go out as they come.
-    Over,
+    Open,
 }
 
-impl Debut {
+impl StartupGate {
     /// When a flush is wanted.
     pub(super) fn deadline(&self) -> Option<Instant> {
         match self {
             Self::Waiting { until, .. } => Some(*until),
-            Self::Ahead | Self::Over => None,
+            Self::Idle | Self::Open => None,
         }
     }
 
     /// Whether a reply to something else than a watch has to wait.
     pub(super) fn delays(&self, reply: &Reply, replica: &Replica) -> bool {
-        !matches!(self, Self::Over)
+        !matches!(self, Self::Open)
             && replica.raft().leader().is_some()
             && reply.outcome.as_ref().is_ok_and(|response| !response.is_open())
     }
 }
 
 impl Host {
-    /// Keeps a reply that the debut delays.
+    /// Keeps a reply that the gate delays.
     #[cold]
     pub(super) fn put_off(&mut self, now: Now, request: RequestId, reply: Reply) {
-        if matches!(self.debut, Debut::Ahead) {
-            self.debut = Debut::Waiting { until: now.monotonic + PATIENCE, replies: Vec::new() };
+        if matches!(self.startup_gate, StartupGate::Idle) {
+            self.startup_gate =
+                StartupGate::Waiting { until: now.monotonic + PATIENCE, replies: Vec::new() };
         }
-        let Debut::Waiting { replies, .. } = &mut self.debut else { unreachable!("it is over") };
+        let StartupGate::Waiting { replies, .. } = &mut self.startup_gate else {
+            unreachable!("it is over")
+        };
         replies.push((request, reply));
-        self.end_debut_if_due(now);
+        self.open_startup_gate_if_due(now);
     }
 
     /// Releases the held replies if the startup is complete, a limit is reached, or the member
     /// shuts down.
-    pub(super) fn end_debut_if_due(&mut self, now: Now) {
-        let is_impatient = match &self.debut {
-            Debut::Ahead => false,
-            Debut::Waiting { until, replies } => {
+    pub(super) fn open_startup_gate_if_due(&mut self, now: Now) {
+        let is_impatient = match &self.startup_gate {
+            StartupGate::Idle => false,
+            StartupGate::Waiting { until, replies } => {
                 *until <= now.monotonic || replies.len() == REPLIES_MAX || self.is_ending()
             }
-            Debut::Over => return,
+            StartupGate::Open => return,
         };
         let is_complete = self.replica.is_published() && self.replica.cluster_version().is_some();
         if (is_complete || is_impatient)
-            && let Debut::Waiting { replies, .. } = std::mem::replace(&mut self.debut, Debut::Over)
+            && let StartupGate::Waiting { replies, .. } =
+                std::mem::replace(&mut self.startup_gate, StartupGate::Open)
         {
             replies.into_iter().for_each(|(request, reply)| self.on_reply(now, request, reply));
         }

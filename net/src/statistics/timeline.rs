@@ -119,7 +119,7 @@ pub(crate) struct Cursor {
     lasting: BTreeSet<u64>,
 }
 
-/// The last 256 terms and 4,096 events.
+/// A member's timeline: the last 256 terms and 4,096 events.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Story {
     /// The terms that had a leader, oldest first.

@@ -34,7 +34,7 @@ use quorra_core::time::Instant;
 use super::errors;
 use super::format::of_member;
 use super::stream::Stream;
-use super::{redirect, rights};
+use super::{authorization, redirect};
 use crate::api::{Begun, Exchange, Left, Outcome, View};
 use crate::grpc::{Code, Status};
 use crate::http::{Headers, Request};
@@ -130,7 +130,7 @@ fn begin(
         return redirect::refuse(stream, redirect::status(), redirect::pause(view), view);
     }
     let stream = stream.without_lookout();
-    let credential = rights::credential(stream.format, headers, view);
+    let credential = authorization::credential(stream.format, headers, view);
     let request = match request {
         Ok(request) => request,
         Err(status) => return (stream.end(Err(status), view), None),
@@ -229,7 +229,7 @@ impl Exchange for Contender {
         };
         let Some(tries) = tries.checked_sub(1) else { return Left::Nothing };
         self.stage = Candidacy::Leaving(tries);
-        let question = match self.written {
+        let replica_request = match self.written {
             _ if self.has_own_lease => replica::Request::Write(command::Body::LeaseRevoke {
                 lease: LeaseId(self.lease),
                 expired: None,
@@ -239,7 +239,10 @@ impl Exchange for Contender {
         };
         // The caller's permissions may be gone, so the member acts. It only undoes this call's own
         // write.
-        Left::Ask(Box::new(rights::by_client(&Credential::Known(Caller::Member), question)))
+        Left::Ask(Box::new(authorization::by_client(
+            &Credential::Known(Caller::Member),
+            replica_request,
+        )))
     }
 }
 
@@ -369,14 +372,14 @@ impl Contender {
     }
 
     fn watch(&mut self, interval: Interval, from: i64, view: View<'_>) -> Outcome {
-        let question = replica::Request::Read(Read::V3Watch {
+        let replica_request = replica::Request::Read(Read::V3Watch {
             number: WATCH,
             interval: interval.clone().into(),
         });
         self.stage = Candidacy::Waiting(interval, from);
         match std::mem::replace(&mut self.is_known, true) {
-            true => Outcome::Add(Box::new(by(&self.credential, question, view))),
-            false => ask(&self.credential, question, view),
+            true => Outcome::Add(Box::new(by(&self.credential, replica_request, view))),
+            false => ask(&self.credential, replica_request, view),
         }
     }
 
@@ -448,12 +451,20 @@ fn write(txn: Txn) -> replica::Request {
     replica::Request::Write(command::Body::V3(Write::Txn(txn)))
 }
 
-fn ask(credential: &Credential, question: replica::Request, view: View<'_>) -> Outcome {
-    Outcome::Ask(Box::new(by(credential, question, view)))
+fn ask(credential: &Credential, replica_request: replica::Request, view: View<'_>) -> Outcome {
+    Outcome::Ask(Box::new(by(credential, replica_request, view)))
 }
 
 /// Attaches the caller's credential unless authentication is disabled, so that a lock bypasses no
 /// permissions.
-fn by(credential: &Credential, question: replica::Request, view: View<'_>) -> replica::Request {
-    if rights::are_open(view) { question } else { rights::by_client(credential, question) }
+fn by(
+    credential: &Credential,
+    replica_request: replica::Request,
+    view: View<'_>,
+) -> replica::Request {
+    if authorization::are_open(view) {
+        replica_request
+    } else {
+        authorization::by_client(credential, replica_request)
+    }
 }
