@@ -14,7 +14,7 @@
 //! The simulator deliberately avoids knowledge of a member's internals. The worlds use its input and output
 //! types, and the checkers know how a correct cluster behaves.
 
-mod api_world;
+mod api_workload;
 mod backup_target;
 mod backup_world;
 pub mod callers;
@@ -32,10 +32,10 @@ pub mod faults;
 mod fleet;
 pub mod historians;
 pub mod history;
-pub mod host_world;
+pub mod host_workload;
 mod http;
 #[cfg(madsim)]
-mod import_world;
+mod import_workload;
 pub mod leaseholders;
 mod member;
 #[cfg(madsim)]
@@ -43,7 +43,7 @@ mod memory_workload;
 pub mod model;
 pub mod network;
 #[cfg(madsim)]
-mod operator_world;
+mod operator_workload;
 pub mod options;
 pub mod page;
 pub mod plants;
@@ -52,7 +52,7 @@ mod presets;
 mod queue;
 mod remedy;
 #[cfg(madsim)]
-mod requests_world;
+mod requests_workload;
 mod restore;
 mod restored;
 mod rollback;
@@ -72,3 +72,7 @@ mod versions;
 mod wires;
 pub mod workload;
 mod world;
+
+// The path of version 0.4.0.
+#[doc(hidden)]
+pub use host_workload as host_world;

@@ -1,18 +1,18 @@
 //! Which workloads run on the fleet. One of them deploys the clusters, and others may join it.
 
-use crate::api_world::ApiWorld;
-use crate::api_world::generated::Generated;
+use crate::api_workload::ApiWorld;
+use crate::api_workload::generated::Generated;
 use crate::chance::Chance;
 use crate::check::Verdict;
 use crate::check::memory::Healed;
 use crate::exclusions;
 use crate::fleet::Fleet;
-use crate::host_world::HostWorld;
-use crate::import_world::ImportWorld;
+use crate::host_workload::HostWorld;
+use crate::import_workload::ImportWorld;
 use crate::memory_workload::MemoryWorkload;
-use crate::operator_world::OperatorWorld;
+use crate::operator_workload::OperatorWorld;
 use crate::options::{Options, World};
-use crate::requests_world::RequestsWorld;
+use crate::requests_workload::RequestsWorld;
 use crate::small_disks::SmallDisks;
 use crate::story::Kind;
 use crate::trace::Trace;

@@ -9,7 +9,7 @@ use crate::clock::Pace;
 use crate::disk::space::Shortage;
 use crate::disk::{Condition, Crash};
 use crate::faults::Fault;
-use crate::operator_world::MACHINES;
+use crate::operator_workload::MACHINES;
 use crate::world::{World, processes};
 
 impl Scenario {

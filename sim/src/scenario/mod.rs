@@ -33,7 +33,7 @@ pub use crate::fleet::calls::Failure;
 pub use crate::fleet::go_client::{GoCall, GoClient};
 use crate::fleet::waiting::Waiting;
 use crate::fleet::{Fleet, SECOND};
-use crate::operator_world::{Deployment, OperatorWorld};
+use crate::operator_workload::{Deployment, OperatorWorld};
 use crate::story::{Kind, Story};
 use crate::trace::Trace;
 use crate::world::World;

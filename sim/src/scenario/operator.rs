@@ -8,8 +8,8 @@ use quorra_core::raft::Term;
 
 use super::Scenario;
 use crate::fleet::waiting::Waiting;
-use crate::operator_world::intent::{Command, Naming};
-use crate::operator_world::settings::Listing;
+use crate::operator_workload::intent::{Command, Naming};
+use crate::operator_workload::settings::Listing;
 
 /// A setting of one machine. It applies from the next start, and stays until it is set again.
 #[derive(Clone, Copy, Debug)]

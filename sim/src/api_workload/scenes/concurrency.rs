@@ -8,10 +8,10 @@ use bytes::Bytes;
 use quorra_net::proto::{self, Declared, KeyValue, LeaderKey};
 
 use super::grant;
-use crate::api_world::activity::Client;
-use crate::api_world::response::{Received, one_of};
-use crate::api_world::session::Session;
-use crate::api_world::{MILLISECOND, v3};
+use crate::api_workload::activity::Client;
+use crate::api_workload::response::{Received, one_of};
+use crate::api_workload::session::Session;
+use crate::api_workload::{MILLISECOND, v3};
 use crate::check::{Rule, Under, Verdict, Violation, require};
 use crate::http::talk::{Token, with_prefix};
 

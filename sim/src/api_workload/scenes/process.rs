@@ -4,10 +4,10 @@ use quorra_net::host::Input;
 use quorra_net::proto::{LeaseTimeToLiveRequest, RequestOpKind as Op};
 
 use super::{delete, grant, put, range, read, txn, write};
-use crate::api_world::activity::Client;
-use crate::api_world::checker::is_refused_for_load;
-use crate::api_world::session::Session;
-use crate::api_world::{MILLISECOND, SECOND, v2, v3};
+use crate::api_workload::activity::Client;
+use crate::api_workload::checker::is_refused_for_load;
+use crate::api_workload::session::Session;
+use crate::api_workload::{MILLISECOND, SECOND, v2, v3};
 use crate::check::{Rule, Verdict};
 use crate::fleet::TURN;
 

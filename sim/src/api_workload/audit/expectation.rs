@@ -14,16 +14,16 @@ use quorra_net::proto::{self, RequestOpKind as Op, ResponseOpKind};
 use serde_json::{Value, json};
 
 use super::{Audit, Content, Expected, canonical};
-use crate::api_world::call::{Call, Request};
-use crate::api_world::ledger::{Ledger, Sent, State};
-use crate::api_world::operations::Operation;
-use crate::api_world::peer::Peer;
-use crate::api_world::permissions::{Asking, is_denial};
-use crate::api_world::validation::{THROTTLED, is_read_only, ops};
-use crate::api_world::watches::Created;
-use crate::api_world::{SECOND, admin, v2, v3};
+use crate::api_workload::call::{Call, Request};
+use crate::api_workload::ledger::{Ledger, Sent, State};
+use crate::api_workload::operations::Operation;
+use crate::api_workload::peer::Peer;
+use crate::api_workload::permissions::{Asking, is_denial};
+use crate::api_workload::validation::{THROTTLED, is_read_only, ops};
+use crate::api_workload::watches::Created;
+use crate::api_workload::{SECOND, admin, v2, v3};
 use crate::check::{Verdict, Violation};
-use crate::host_world::v2::parse;
+use crate::host_workload::v2::parse;
 use crate::http::talk::Token;
 
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
@@ -65,7 +65,7 @@ impl Audit {
 
     /// Expects the record of a call whose response has passed its check. `is_identified` means that the
     /// member has accepted the call's token.
-    pub(in crate::api_world) fn on_response(
+    pub(in crate::api_workload) fn on_response(
         &mut self,
         token: Token,
         call: &Call,
@@ -101,7 +101,12 @@ impl Audit {
     }
 
     /// Expects the record of a stream whose response has begun, or of a v2 watch that has failed.
-    pub(in crate::api_world) fn on_stream(&mut self, token: Token, call: &Call, ledger: &Ledger) {
+    pub(in crate::api_workload) fn on_stream(
+        &mut self,
+        token: Token,
+        call: &Call,
+        ledger: &Ledger,
+    ) {
         let Some((method, level)) = method(&call.request) else { return };
         let times = (call.sent.time, ledger.now);
         if let Request::V2Watch(watch) = &call.request {
@@ -123,7 +128,7 @@ impl Audit {
 
     /// A keep-alive stream ends with these renewals in flight. Each that is denied may have a record of
     /// its own, and the one that ends the stream must.
-    pub(in crate::api_world) fn on_last_renewals(
+    pub(in crate::api_workload) fn on_last_renewals(
         &mut self,
         token: Token,
         call: &Call,
@@ -148,7 +153,7 @@ impl Audit {
         }));
     }
 
-    pub(in crate::api_world) fn on_watch(
+    pub(in crate::api_workload) fn on_watch(
         &mut self,
         token: Token,
         peer: Peer,
@@ -173,7 +178,7 @@ impl Audit {
 
     /// Expects the records of a call that the client has abandoned. An applied write must not be
     /// recorded as canceled.
-    pub(in crate::api_world) fn on_abandoned(
+    pub(in crate::api_workload) fn on_abandoned(
         &mut self,
         token: Token,
         call: &Call,

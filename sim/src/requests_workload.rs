@@ -2,7 +2,7 @@
 
 use quorra_core::replica::AutoCompaction;
 
-use crate::api_world::generated::Generated;
+use crate::api_workload::generated::Generated;
 use crate::case::Case;
 use crate::chance::nanos;
 use crate::check::Verdict;

@@ -8,8 +8,8 @@ use quorra_core::store::v2::Path;
 use quorra_net::host::AuditLevel;
 
 use super::clients::{Clients, Progress, put};
-use crate::api_world::audit::Audit;
-use crate::api_world::{SECOND, v2};
+use crate::api_workload::audit::Audit;
+use crate::api_workload::{SECOND, v2};
 use crate::chance::{Chance, nanos};
 use crate::check::{Rule, Verdict};
 use crate::faults::Fault;

@@ -6,12 +6,12 @@ use quorra_net::proto::{
 };
 
 use super::{delete, grant, put, range, read, txn, write};
-use crate::api_world::activity::{Activity, Client};
-use crate::api_world::call::Request;
-use crate::api_world::checker::is_refused_for_load;
-use crate::api_world::peer::Peer;
-use crate::api_world::session::Session;
-use crate::api_world::{MILLISECOND, SECOND, admin, v2, v3};
+use crate::api_workload::activity::{Activity, Client};
+use crate::api_workload::call::Request;
+use crate::api_workload::checker::is_refused_for_load;
+use crate::api_workload::peer::Peer;
+use crate::api_workload::session::Session;
+use crate::api_workload::{MILLISECOND, SECOND, admin, v2, v3};
 use crate::check::{Rule, Verdict, Violation};
 use crate::describe::Time;
 use crate::http::habits::Habits;

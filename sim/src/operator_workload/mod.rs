@@ -35,7 +35,7 @@ use quorra_core::format::Level;
 use quorra_core::raft::RoleName;
 use quorra_core::replica::{AutoCompaction, Replica};
 
-use crate::api_world::generated::Generated;
+use crate::api_workload::generated::Generated;
 use crate::case::Case;
 use crate::chance::Chance;
 use crate::check::Verdict;

@@ -8,7 +8,7 @@ use super::ledger::{Ledger, Sent};
 use super::response::{Response, one_of};
 use super::v2;
 use crate::check::{Verdict, Violation, require};
-use crate::host_world::v2::parse;
+use crate::host_workload::v2::parse;
 use crate::model::v2::Model;
 
 pub(super) struct V2Watch {

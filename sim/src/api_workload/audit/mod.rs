@@ -20,7 +20,7 @@ use super::ledger::Ledger;
 use super::peer::clock;
 use crate::check::{Rule, Verdict};
 use crate::fleet::machine::AuditLog;
-use crate::host_world::v2::time;
+use crate::host_workload::v2::time;
 use crate::http::talk::Token;
 
 /// The fields that say who the client is.

@@ -5,9 +5,9 @@ use quorra_net::proto::{
 };
 
 use super::{delete, put, txn, write};
-use crate::api_world::MILLISECOND;
-use crate::api_world::activity::Client;
-use crate::api_world::session::Session;
+use crate::api_workload::MILLISECOND;
+use crate::api_workload::activity::Client;
+use crate::api_workload::session::Session;
 use crate::check::Verdict;
 use crate::http::habits::Habits;
 use crate::http::protocol::Talk;

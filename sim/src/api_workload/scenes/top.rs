@@ -7,13 +7,13 @@ use quorra_net::proto::insight::{Load, TopRequest, TopResponse};
 use quorra_net::proto::{RequestOpKind as Op, ResponseOpKind};
 
 use super::{put, write};
-use crate::api_world::activity::{Activity, Client};
-use crate::api_world::call::{Call, Request};
-use crate::api_world::operations::Operation;
-use crate::api_world::permissions::is_denial;
-use crate::api_world::response::one_of;
-use crate::api_world::session::Session;
-use crate::api_world::{MILLISECOND, SECOND, admin, v2, v3};
+use crate::api_workload::activity::{Activity, Client};
+use crate::api_workload::call::{Call, Request};
+use crate::api_workload::operations::Operation;
+use crate::api_workload::permissions::is_denial;
+use crate::api_workload::response::one_of;
+use crate::api_workload::session::Session;
+use crate::api_workload::{MILLISECOND, SECOND, admin, v2, v3};
 use crate::check::{Rule, Under, Verdict, Violation, require};
 use crate::http::talk::Token;
 

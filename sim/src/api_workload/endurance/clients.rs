@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorra_net::proto::{PutRequest, RequestOpKind as Op};
 
-use crate::api_world::connections::Server;
-use crate::api_world::response::Response;
-use crate::api_world::{SECOND, v3};
+use crate::api_workload::connections::Server;
+use crate::api_workload::response::Response;
+use crate::api_workload::{SECOND, v3};
 use crate::check::{Rule, Verdict, Violation};
 use crate::http::habits::Habits;
 use crate::http::protocol::Talk;

@@ -3,10 +3,10 @@
 use quorra_net::proto::{self, RangeRequest, RequestOpKind as Op};
 
 use super::{grant, put, range, read, txn, write};
-use crate::api_world::activity::{Activity, Client};
-use crate::api_world::checker::is_refused_for_load;
-use crate::api_world::session::Session;
-use crate::api_world::{MILLISECOND, SECOND, admin, v2, v3};
+use crate::api_workload::activity::{Activity, Client};
+use crate::api_workload::checker::is_refused_for_load;
+use crate::api_workload::session::Session;
+use crate::api_workload::{MILLISECOND, SECOND, admin, v2, v3};
 use crate::check::{Rule, Verdict};
 use crate::http::habits::Habits;
 use crate::http::protocol::Talk;

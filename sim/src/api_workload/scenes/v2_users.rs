@@ -8,10 +8,10 @@ use quorra_net::proto::AuthRoleAddRequest;
 use quorra_net::proto::admin::LimitDeleteRequest;
 use serde_json::{Value, json};
 
-use crate::api_world::response::{Response, one_of, owned};
-use crate::api_world::session::Session;
-use crate::api_world::validation::failure;
-use crate::api_world::{admin, snapshots, v2, v3};
+use crate::api_workload::response::{Response, one_of, owned};
+use crate::api_workload::session::Session;
+use crate::api_workload::validation::failure;
+use crate::api_workload::{admin, snapshots, v2, v3};
 use crate::check::{Rule, Under, Verdict, Violation};
 use crate::http::talk::Call;
 

@@ -7,10 +7,10 @@ use quorra_net::proto::{
 };
 
 use super::{delete, grant, put, txn, write};
-use crate::api_world::activity::{Activity, Client};
-use crate::api_world::session::Session;
-use crate::api_world::validation::TXN_OPS_MAX;
-use crate::api_world::{SECOND, admin, v3};
+use crate::api_workload::activity::{Activity, Client};
+use crate::api_workload::session::Session;
+use crate::api_workload::validation::TXN_OPS_MAX;
+use crate::api_workload::{SECOND, admin, v3};
 use crate::chance::nanos;
 use crate::check::{Verdict, Violation};
 

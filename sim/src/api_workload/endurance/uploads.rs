@@ -8,7 +8,7 @@ use quorra_net::proto::{
 };
 
 use super::clients::{Clients, PATIENCE};
-use crate::api_world::v3;
+use crate::api_workload::v3;
 use crate::chance::Chance;
 use crate::check::{Rule, Verdict};
 use crate::fleet::calls::grpc;

@@ -7,8 +7,8 @@ use bytes::BytesMut;
 use quorra_net::proto::{CompactionRequest, RangeRequest, RequestOpKind as Op, SnapshotResponse};
 
 use super::clients::{Clients, Exchange, Progress, put};
-use crate::api_world::peer::clock;
-use crate::api_world::{SECOND, v3};
+use crate::api_workload::peer::clock;
+use crate::api_workload::{SECOND, v3};
 use crate::chance::Chance;
 use crate::check::{Rule, Verdict};
 use crate::http::habits::Habits;

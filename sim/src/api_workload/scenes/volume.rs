@@ -8,9 +8,9 @@ use quorra_net::proto::{
 
 use super::sizes::BATCH;
 use super::{delete, grant, put, range, read, write};
-use crate::api_world::activity::{Activity, Client};
-use crate::api_world::session::Session;
-use crate::api_world::{MILLISECOND, v2, v3};
+use crate::api_workload::activity::{Activity, Client};
+use crate::api_workload::session::Session;
+use crate::api_workload::{MILLISECOND, v2, v3};
 use crate::check::{Rule, Verdict};
 use crate::http::talk::Token;
 

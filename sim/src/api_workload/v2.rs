@@ -16,7 +16,7 @@ use super::ledger::{Ledger, Sent, State};
 use super::peer::{CLUSTER, clock};
 use super::response::{Response, one_of};
 use crate::check::{Verdict, require};
-use crate::host_world::v2::{FORM, parse, time};
+use crate::host_workload::v2::{FORM, parse, time};
 use crate::http::talk::{Call, field};
 use crate::model::v2::Model;
 
