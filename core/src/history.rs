@@ -8,7 +8,6 @@
 //!
 //! [`Standing`] decides which members may talk to each other.
 
-pub(crate) mod marker;
 mod standing;
 
 use core::fmt;

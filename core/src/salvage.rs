@@ -4,19 +4,17 @@
 //! gap. So it is a state that the cluster really had, and never a mixture of several.
 //! Where there is no such state, [`salvage_partial`] uses the intact parts of a damaged checkpoint.
 
-mod gaps;
-
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-pub use self::gaps::Gaps;
 use crate::disk::{DiskRead, File};
 use crate::identity::MemberId;
 use crate::plant::Bug;
 use crate::raft::{Entry, Index, Position};
 use crate::replica::{RecoveryError, Remembered};
 use crate::store::State;
+pub use crate::store::checkpoint::gaps::Gaps;
 use crate::store::checkpoint::{Loader, partial};
 use crate::store::command::Command;
 use crate::store::v2::auth::PasswordHash;

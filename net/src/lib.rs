@@ -22,6 +22,7 @@ pub mod http1;
 pub mod http2;
 pub mod id_map;
 pub mod json;
+mod lease_tag;
 pub mod machine;
 pub mod options;
 pub mod peer;

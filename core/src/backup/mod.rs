@@ -59,16 +59,17 @@ pub use piece::{Content, Piece, Point, Series, TEMPORARY_SUFFIX};
 pub use point_name::PointName;
 pub use reading::{load_full, verify_all};
 pub use released::{Source, Tip, load, restore, verify};
-pub use report::{Fitness, Health, Progress, Record, Report};
+pub use report::{Fitness, Health, Progress, Report};
 pub use restore::{Damaged, Goal, Refusal, RestoreError, Restored};
 pub use retention::Retention;
-pub(crate) use store::KeyId;
 pub use store::{Fault, Fetch, KeyRing, Listing, Parts, Store, Take, list, with_retries};
 pub use work::{Performed, Work, perform};
 
 use crate::disk::File;
 use crate::identity::ClusterId;
 use crate::raft::Index;
+pub(crate) use crate::store::backup_record::KeyId;
+pub use crate::store::backup_record::Record;
 use crate::time::{Duration, WallTime};
 
 /// What the `--backup-*` flags decide.

@@ -16,11 +16,10 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::fmt;
 
-use serde::{Deserialize, Serialize};
-
 use super::{KeyId, Piece, Series};
 use crate::history::HistoryId;
 use crate::raft::{Index, Term};
+pub(crate) use crate::store::backup_record::Branch;
 use crate::time::{Duration, WallTime};
 
 const SUFFIX: &str = ".meta";
@@ -29,15 +28,6 @@ pub(super) const EXPIRED: Index = Index(u64::MAX);
 
 /// Clocks that differ by less are taken to agree.
 pub(crate) const CLOCK_TOLERANCE: Duration = Duration::from_secs(1);
-
-/// One line of log entries. A history has several if its log has gone back under the same ID, as when
-/// a member was started from an old copy of its disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Branch {
-    pub(crate) history: HistoryId,
-    /// Zero for the first one.
-    pub(crate) number: u64,
-}
 
 /// Says which history a series belongs to. All series of a branch have the same label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

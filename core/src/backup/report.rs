@@ -1,45 +1,14 @@
-//! What the whole cluster knows about its backup: a replicated record, and each member's report.
+//! What the whole cluster knows about its backup: each member's report.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::note::Branch;
-use super::{KeyId, Retention, Series};
-use crate::codec::{DecodeError, Reader, Write};
-use crate::history::HistoryId;
+use super::{KeyId, Record, Retention, Series};
 use crate::identity::MemberId;
 use crate::raft::Index;
 use crate::time::{Duration, WallTime};
-
-/// Where the cluster is backed up, and with which key. It is replicated from format level 3 on.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Record {
-    pub(crate) target: String,
-    pub(crate) branch: Branch,
-    pub(crate) key: Option<KeyId>,
-}
-
-impl Record {
-    /// What a restored cluster inherits: it has no target yet, but its data must stay encrypted.
-    pub(crate) fn inherited(&self) -> Option<Self> {
-        self.key.map(|_| Self { target: String::new(), ..*self })
-    }
-
-    pub(crate) fn write(&self, out: &mut impl Write) {
-        out.put_block(self.target.as_bytes());
-        self.branch.history.write(out);
-        out.put_u64(self.branch.number);
-        out.put_u64(KeyId::number(self.key));
-    }
-
-    pub(crate) fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
-        let target = reader.text()?;
-        let branch = Branch { history: HistoryId::read(reader)?, number: reader.u64()? };
-        Ok(Self { target, branch, key: KeyId::of_number(reader.u64()?) })
-    }
-}
 
 /// What a member with a backup target sends to the others each second.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,9 +6,8 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 
+use super::KeyId;
 use super::Piece;
 use crate::time::Duration;
 
@@ -44,29 +43,6 @@ impl fmt::Display for Fault {
             | Self::Unavailable(text)
             | Self::Full(text) => f.write_str(text),
         }
-    }
-}
-
-/// The fingerprint of a public key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct KeyId(u64);
-
-impl KeyId {
-    /// Stands for a key that was used, but whose fingerprint is unknown. It cannot collide with a real
-    /// fingerprint, because those are odd.
-    pub(crate) const UNKNOWN: Self = Self(2);
-
-    fn of(public: &str) -> Self {
-        let digest = Sha256::digest(public);
-        Self(u64::from_le_bytes(*digest.first_chunk().expect("a digest has 32 bytes")) | 1)
-    }
-
-    pub(super) fn number(key: Option<Self>) -> u64 {
-        key.map_or(0, |key| key.0)
-    }
-
-    pub(super) fn of_number(number: u64) -> Option<Self> {
-        (number != 0).then_some(Self(number))
     }
 }
 

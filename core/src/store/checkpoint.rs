@@ -17,6 +17,7 @@
 //! item.
 
 mod chunk_search;
+pub(crate) mod gaps;
 mod loading;
 pub(crate) mod partial;
 
@@ -39,6 +40,7 @@ use crate::history::Lineage;
 use crate::limits::{CHECKPOINT_CHUNK_BYTES, CHECKPOINT_CHUNK_BYTES_MAX, SLICE_KEYS};
 use crate::plant::Bug;
 use crate::raft::{Entry, Position};
+use crate::store::backup_record;
 
 /// The start of the header chunk's content. It is followed by one byte with the format version.
 const MAGIC: &[u8; 7] = b"quorra\0";
@@ -94,7 +96,7 @@ pub struct Writer {
     client_limits: ClientLimits,
     live_import: Option<Progress>,
     lineage: Option<Lineage>,
-    backup: Option<crate::backup::Record>,
+    backup: Option<backup_record::Record>,
     source_watch: Option<Rc<SourceWatch>>,
     term_marks: TermMarks,
     /// See [`Self::add_entries`].

@@ -7,12 +7,14 @@
 
 pub mod alarm;
 mod authorship;
+pub(crate) mod backup_record;
 pub mod bolt;
 pub mod checkpoint;
 pub mod client_limits;
 pub mod command;
 pub mod downgrade;
 pub mod export;
+pub(crate) mod fork_marker;
 mod fragmentation;
 mod hash;
 pub mod import;

@@ -9,8 +9,9 @@ use quorra_core::time::{Duration, Instant};
 
 use super::decision::{Cause, Decision, decide};
 use super::profile::{Announcement, Evidence, Listed, MEMBERS_MAX, Profile, Quorum, Service};
-use super::{DISPUTES_MAX, Encounter, Explanation, Outcome, Record, RecordStore, Route, Settings};
-use crate::peer::Links;
+use super::{
+    DISPUTES_MAX, Encounter, Explanation, Outcome, PeerLinks, Record, RecordStore, Route, Settings,
+};
 
 /// Members redial each other within 1.5 seconds.
 const LISTEN_TIME: Duration = Duration::from_secs(2);
@@ -133,7 +134,7 @@ impl Arbiter {
 
     /// Processes the received announcements, decides whether to serve, and updates this member's
     /// announcement.
-    pub(crate) fn advance(&mut self, now: Instant, replica: &Replica, links: &mut Links) {
+    pub(crate) fn advance(&mut self, now: Instant, replica: &Replica, links: &mut impl PeerLinks) {
         self.next_review = now + REVIEW_INTERVAL;
         self.listens_until.take_if(|until| *until <= now);
         self.sightings.retain(|_, it| {
@@ -191,7 +192,7 @@ impl Arbiter {
     }
 
     /// This member's announcement, before it has decided anything.
-    fn describe(&self, now: Instant, replica: &Replica, links: &Links) -> Announcement {
+    fn describe(&self, now: Instant, replica: &Replica, links: &impl PeerLinks) -> Announcement {
         let (mut profile, membership) = (Profile::of(replica), replica.membership());
         profile.quorum = links.quorum_heard(now).map(|heard| Quorum::heard(now.since(heard)));
         let members = membership.members.values().take(MEMBERS_MAX).map(|it| {
@@ -214,7 +215,13 @@ impl Arbiter {
 
     /// A restored member accepts a history that has had a quorum since this start. A host that the
     /// restore has missed has none. If the member has run in that history, this is a later restore.
-    fn confirm_restore(&self, now: Instant, it: &Encounter, replica: &Replica, links: &mut Links) {
+    fn confirm_restore(
+        &self,
+        now: Instant,
+        it: &Encounter,
+        replica: &Replica,
+        links: &mut impl PeerLinks,
+    ) {
         let theirs = &it.announcement.profile;
         if theirs.cluster != replica.membership().cluster
             || replica.standing().conflict(&theirs.standing) != Some(Conflict::Unconfirmed)

@@ -20,6 +20,7 @@
 mod arbiter;
 mod decision;
 mod explanation;
+mod peer_links;
 mod profile;
 mod record;
 #[cfg(test)]
@@ -32,6 +33,7 @@ pub(crate) use self::arbiter::Arbiter;
 pub use self::arbiter::explain;
 pub use self::explanation::Explanation;
 pub(crate) use self::explanation::Outcome;
+pub(crate) use self::peer_links::PeerLinks;
 pub(crate) use self::profile::{Announcement, Evidence, Profile};
 pub use self::record::{CorruptRecord, DISPUTES_MAX, Record};
 

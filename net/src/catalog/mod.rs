@@ -53,6 +53,6 @@ impl Keys {
     /// then, so `drain` and `resume` move the instance between its record and its status.
     #[must_use]
     pub fn is_http_lease(&self, lease: i64) -> bool {
-        crate::api::v3::http_api::is_lease_of(self.record.as_bytes(), lease)
+        crate::lease_tag::is_lease_of(self.record.as_bytes(), lease)
     }
 }

@@ -7,9 +7,8 @@ use quorra_core::store::v3::{self, Answer, Detail, Interval};
 
 use super::accesses::{self, Operation};
 use crate::api::{Call, Scan};
+use crate::statistics::KEYS_PER_REQUEST;
 
-/// Visiting this many keys counts as one request.
-pub(crate) const KEYS_PER_REQUEST: u64 = 100;
 /// In a response that is streamed, this many bytes count as one visited key.
 const STREAMED_KEY_BYTES: u64 = 100;
 

@@ -73,7 +73,6 @@ use self::admission::Admission;
 use self::audit::AuditLog;
 pub use self::audit::{AuditLevel, AuditQueue};
 use self::complaints::Complaints;
-pub(crate) use self::cost::KEYS_PER_REQUEST;
 use self::ending::Ending;
 use self::event_log::EventLog;
 use self::impairment::Impairment;

@@ -14,7 +14,8 @@ use quorra_core::store::State;
 use quorra_core::store::client_limits::Limit;
 use quorra_core::time::{Duration, Instant};
 
-use super::cost::{Cost, KEYS_PER_REQUEST};
+use super::cost::Cost;
+use crate::statistics::KEYS_PER_REQUEST;
 use crate::statistics::Throttled;
 
 /// An idle client may use this much of its rate at once.

@@ -10,6 +10,7 @@
 //! - Messages from unauthenticated peers have no effect: see `belonging`.
 
 mod announcements;
+mod arbitration;
 mod attempt;
 mod backlog;
 mod belonging;

@@ -50,7 +50,7 @@ pub use throttled::Throttled;
 pub(crate) use timeline::Cursor;
 pub use timeline::{Event, Excerpt, Happening, Reign, Story};
 pub use traffic::Measurements;
-pub(crate) use traffic::{Access, Grouping, Phase, Traffic};
+pub(crate) use traffic::{Access, Grouping, KEYS_PER_REQUEST, Phase, Traffic};
 pub(crate) use trends::Condition;
 pub use trends::Trends;
 pub(crate) use watch_backlog::BacklogShare;

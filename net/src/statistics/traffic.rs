@@ -15,6 +15,8 @@ use quorra_core::time::Instant;
 
 use super::survey::Surveys;
 
+/// In a client's cost, visiting this many keys counts as one request.
+pub(crate) const KEYS_PER_REQUEST: u64 = 100;
 const COUNTERS: usize = 256;
 /// Longer names are truncated, so that all counters fit in one response.
 const NAME_BYTES_MAX: usize = 512;

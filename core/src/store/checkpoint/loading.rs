@@ -12,6 +12,7 @@ use crate::format::Level;
 use crate::history::Lineage;
 use crate::limits::{CHECKPOINT_CHUNK_BYTES_MAX, SLICE_KEYS};
 use crate::raft::{Entry, EntryKind, Index, Position, Term};
+use crate::store::backup_record;
 use crate::store::client_limits::ClientLimits;
 use crate::store::live_import::{Progress, SourceWatch};
 use crate::store::state::{ClusterMetadata, State};
@@ -299,7 +300,7 @@ impl Loader {
     }
 
     fn load_backup(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
-        let record = crate::backup::Record::read(reader)?;
+        let record = backup_record::Record::read(reader)?;
         if let Some(head) = &mut self.head {
             head.metadata.backup = Some(record.into());
         }

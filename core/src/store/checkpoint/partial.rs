@@ -8,11 +8,11 @@ use core::ops::RangeInclusive;
 use bytes::Bytes;
 
 use super::chunk_search::{Part, Section, parts};
+use super::gaps::Gaps;
 use super::{MAGIC, VERSION, kind};
 use crate::codec::{DecodeError, Reader};
 use crate::format::Level;
 use crate::raft::{Index, Position, Term};
-use crate::salvage::Gaps;
 use crate::store::live_import::Progress;
 use crate::store::state::{ClusterMetadata, State};
 use crate::store::v2::auth::PasswordHash;

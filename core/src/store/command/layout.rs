@@ -12,6 +12,7 @@ use crate::identity::MemberId;
 use crate::peer_key::{KEY_BYTES, PeerKey};
 use crate::raft::Index;
 use crate::store::alarm::{self, Alarm};
+use crate::store::backup_record;
 use crate::store::membership::{Change, Member};
 use crate::store::v3::{LeaseCheckpoint, LeaseId, Write as V3Write};
 use crate::store::{client_limits, downgrade, live_import};
@@ -164,7 +165,7 @@ impl Body {
             },
             tag::CLUSTER_VERSION => Self::ClusterVersion(reader.text()?),
             tag::BACKUP => {
-                let record = reader.flag()?.then(|| crate::backup::Record::read(reader));
+                let record = reader.flag()?.then(|| backup_record::Record::read(reader));
                 Self::Backup(record.transpose()?.map(Into::into))
             }
             tag::FORK => Self::Fork { id: HistoryId::read(reader)?, last: Index(reader.u64()?) },

@@ -41,6 +41,7 @@ use crate::history::HistoryId;
 use crate::identity::{Incarnation, MemberId};
 use crate::peer_key::PeerKey;
 use crate::raft::{EntryKind, Index};
+use crate::store::backup_record;
 use crate::time::WallTime;
 
 /// The offset of the leader's timestamp, which follows the version and the identity.
@@ -103,7 +104,7 @@ pub enum Body {
         last: Index,
     },
     /// Records where the cluster is backed up. An operator proposes None to clear the record.
-    Backup(Option<Box<crate::backup::Record>>),
+    Backup(Option<Box<backup_record::Record>>),
     /// The alarms.
     Alarm(alarm::Change),
     /// The limit of a client.

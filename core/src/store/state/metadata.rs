@@ -9,16 +9,17 @@ use alloc::rc::Rc;
 use alloc::string::String;
 
 use super::State;
-use crate::backup;
 use crate::codec::{DecodeError, Reader, Write};
 use crate::format::Level;
-use crate::history::{History, Lineage, marker};
+use crate::history::{History, Lineage};
 use crate::identity::{ClusterId, Incarnation, MemberId};
 use crate::peer_key::PeerKey;
 use crate::raft::Configuration;
 use crate::store::alarm::Alarms;
+use crate::store::backup_record;
 use crate::store::client_limits::ClientLimits;
 use crate::store::downgrade::Downgrade;
+use crate::store::fork_marker;
 use crate::store::live_import::{Progress, SourceWatch};
 use crate::store::membership::Membership;
 use crate::store::term_marks::TermMarks;
@@ -38,7 +39,7 @@ pub(in crate::store) struct ClusterMetadata {
     /// Stored in a checkpoint chunk of its own, from level 3 on. No part of the hash.
     pub(in crate::store) lineage: Option<Lineage>,
     /// Stored like the lineage.
-    pub(in crate::store) backup: Option<Box<backup::Record>>,
+    pub(in crate::store) backup: Option<Box<backup_record::Record>>,
     /// The incarnation in which each member last published its name and client URLs. Not hashed, because
     /// checkpoints of earlier versions lack it.
     pub(in crate::store) published_in: BTreeMap<MemberId, Incarnation>,
@@ -127,7 +128,7 @@ impl State {
     pub fn history(&self) -> Option<History> {
         let (key, lineage) = (self.cluster_key()?, self.metadata.lineage);
         let forced = lineage.and_then(|it| it.forced);
-        let id = forced.unwrap_or_else(|| marker::history_id(key, self.membership()));
+        let id = forced.unwrap_or_else(|| fork_marker::history_id(key, self.membership()));
         Some(History { id, parent: lineage.map(|it| it.parent) })
     }
 
@@ -141,7 +142,7 @@ impl State {
 
     /// Where the cluster is backed up, and with which key. None below format level 3.
     #[must_use]
-    pub fn backup_record(&self) -> Option<&backup::Record> {
+    pub fn backup_record(&self) -> Option<&backup_record::Record> {
         self.metadata.backup.as_deref()
     }
 

@@ -1,10 +1,10 @@
 //! Turns a state from a backup into the first state of a new cluster.
 
 use super::{ClusterMetadata, State};
-use crate::backup::Record;
 use crate::format::Level;
 use crate::history::{Fork, HistoryId, Lineage};
 use crate::raft::Index;
+use crate::store::backup_record::Record;
 use crate::store::membership::Membership;
 use crate::store::v3;
 

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use super::RecoveryError;
 use crate::disk::{DiskOp, File};
 use crate::format::Level;
-use crate::history::{HistoryId, marker};
+use crate::history::HistoryId;
 use crate::identity::MemberId;
 use crate::raft::{Entry, EntryKind, HardState, Index, LogBatch, Term};
 use crate::replica::life::origin::publish;
@@ -24,6 +24,7 @@ use crate::replica::life::tenure::Tenure;
 use crate::replica::storage::mark::Remembered;
 use crate::store::State;
 use crate::store::command::{self, Body, Command, Identity};
+use crate::store::fork_marker;
 use crate::store::membership::Change;
 use crate::store::v3::auth::Caller;
 use crate::wal::Wal;
@@ -92,6 +93,6 @@ fn fork(state: &State, last: Index, seed: u64) -> Vec<Body> {
     let Some((key, parent)) = state.cluster_key().zip(state.history()) else { return Vec::new() };
     match state.level() >= Level::Three {
         true => [Body::Fork { id: HistoryId::of_forced(key, parent.id, seed), last }].into(),
-        false => marker::changes(key, parent.id, seed).map(Body::Membership).into(),
+        false => fork_marker::changes(key, parent.id, seed).map(Body::Membership).into(),
     }
 }

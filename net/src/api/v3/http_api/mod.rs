@@ -35,7 +35,6 @@ use self::client::Client;
 use self::error::Error;
 use self::parse::{Action, Operation};
 use self::task::{Port, Task};
-pub(crate) use self::ttl::is_lease_of;
 use crate::api::origins::Origins;
 use crate::api::{Begun, View, page, respond};
 use crate::http::{Method, Request, Response};

@@ -18,21 +18,12 @@ use super::error::Error;
 use super::keys::{Attempt, put_of, transact};
 use crate::api::View;
 use crate::api::v3::unary::unasked;
+use crate::lease_tag::{is_lease_of, tag_of};
 
 /// Keys of a deleted prefix that are searched for leases, in one turn.
 const VISITS_MAX: usize = 2_000;
 /// Leases that one request revokes. Each takes a log entry before the response.
 const RELEASES_MAX: usize = 32;
-
-/// The upper half of a positive lease ID.
-fn tag_of(owner: &[u8]) -> i64 {
-    i64::from(crc32c::crc32c(owner) >> 1).max(1)
-}
-
-/// Whether the HTTP API has granted the lease for this key.
-pub(crate) fn is_lease_of(owner: &[u8], lease: i64) -> bool {
-    lease >> 32 == tag_of(owner)
-}
 
 pub(super) struct LeasedPut<'a> {
     pub(super) key: &'a Bytes,

@@ -11,9 +11,8 @@ use quorra_core::time::{Duration, Instant};
 use super::{Query, Right, Step, bounded, rows};
 use crate::api::View;
 use crate::grpc::{Code, Status};
-use crate::host::KEYS_PER_REQUEST;
 use crate::proto::insight::{Load, TopRequest, TopResponse};
-use crate::statistics::{Grouping, Measurements, Phase, Sizes, Traffic};
+use crate::statistics::{Grouping, KEYS_PER_REQUEST, Measurements, Phase, Sizes, Traffic};
 
 const DEPTH: usize = 2;
 const DEPTH_MAX: usize = 32;

@@ -6,10 +6,10 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::HistoryId;
+use super::membership::{Change, Member, Membership};
+use crate::history::HistoryId;
 use crate::identity::MemberId;
 use crate::peer_key::PeerKey;
-use crate::store::membership::{Change, Member, Membership};
 
 /// The first reserved ID. The others differ from it in the random bits.
 const FIRST: u64 = u64::from_be_bytes(*b"fork\0\0\0\0");

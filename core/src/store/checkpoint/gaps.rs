@@ -55,7 +55,7 @@ impl Gaps {
 
     /// Whether a command has the same effect on this state as it had on the complete one, and so can be
     /// applied. If not, this records the consequences of skipping it.
-    pub(super) fn admits(&mut self, body: &Body, state: &State) -> bool {
+    pub(crate) fn admits(&mut self, body: &Body, state: &State) -> bool {
         let is_known = match body {
             // The history is gone, and the revision may not be the one that was meant.
             Body::V3(Write::Compact { .. }) => return false,

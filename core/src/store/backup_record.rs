@@ -1,0 +1,69 @@
+//! The part of the replicated state that describes the cluster's backup.
+
+use alloc::string::String;
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use crate::codec::{DecodeError, Reader, Write};
+use crate::history::HistoryId;
+
+/// Where the cluster is backed up, and with which key. It is replicated from format level 3 on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Record {
+    pub(crate) target: String,
+    pub(crate) branch: Branch,
+    pub(crate) key: Option<KeyId>,
+}
+
+impl Record {
+    /// What a restored cluster inherits: it has no target yet, but its data must stay encrypted.
+    pub(crate) fn inherited(&self) -> Option<Self> {
+        self.key.map(|_| Self { target: String::new(), ..*self })
+    }
+
+    pub(crate) fn write(&self, out: &mut impl Write) {
+        out.put_block(self.target.as_bytes());
+        self.branch.history.write(out);
+        out.put_u64(self.branch.number);
+        out.put_u64(KeyId::number(self.key));
+    }
+
+    pub(crate) fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
+        let target = reader.text()?;
+        let branch = Branch { history: HistoryId::read(reader)?, number: reader.u64()? };
+        Ok(Self { target, branch, key: KeyId::of_number(reader.u64()?) })
+    }
+}
+
+/// One line of log entries. A history has several if its log has gone back under the same ID, as when
+/// a member was started from an old copy of its disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Branch {
+    pub(crate) history: HistoryId,
+    /// Zero for the first one.
+    pub(crate) number: u64,
+}
+
+/// The fingerprint of a public key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct KeyId(u64);
+
+impl KeyId {
+    /// Stands for a key that was used, but whose fingerprint is unknown. It cannot collide with a real
+    /// fingerprint, because those are odd.
+    pub(crate) const UNKNOWN: Self = Self(2);
+
+    pub(crate) fn of(public: &str) -> Self {
+        let digest = Sha256::digest(public);
+        Self(u64::from_le_bytes(*digest.first_chunk().expect("a digest has 32 bytes")) | 1)
+    }
+
+    pub(crate) fn number(key: Option<Self>) -> u64 {
+        key.map_or(0, |key| key.0)
+    }
+
+    pub(crate) fn of_number(number: u64) -> Option<Self> {
+        (number != 0).then_some(Self(number))
+    }
+}
