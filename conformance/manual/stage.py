@@ -17,8 +17,8 @@ PATIENCE_SECONDS = 30
 CLIENT = re.compile(r"(\w+=\$\()?(\S*quorractl|etcdctl|curl|journalctl) ")
 # Stands in for cargo in the README. Each binary exists only once cargo would have built it.
 CARGO = """case "$*" in
-  "run --release -- dev") {ln} -s {built}/quorra target/release && target/release/quorra dev ;;
-  "build --release") {ln} -s {built}/quorractl target/release ;;
+  "run -- dev") {ln} -s {built}/quorra target/debug && target/debug/quorra dev ;;
+  build) {ln} -s {built}/quorractl target/debug ;;
   *) false ;;
 esac"""
 
@@ -65,7 +65,9 @@ def _workstation(document: Path, directory: Path, programs: Path | None) -> Shel
     built, home, is_readme = programs or ROOT / "target/release", directory / "home", document == ROOT / "README.md"
     (home / "target").mkdir(parents=True)
     if programs and is_readme:
-        (home / "target/release").mkdir()
+        (home / "target/debug").mkdir()
+    elif is_readme:
+        (home / "target/debug").symlink_to(ROOT / "target/debug")
     else:
         (home / "target/release").symlink_to(built)
     (home / "packaging").symlink_to(ROOT / "packaging")
