@@ -17,6 +17,10 @@ fn main() -> ExitCode {
         return ExitCode::from(2);
     }
     let arguments = Vec::from_iter(std::env::args().skip(1));
+    if arguments.iter().any(|it| it == "--help" || it == "-h") {
+        println!("{}", Options::usage());
+        return ExitCode::SUCCESS;
+    }
     let result = match arguments.split_first().filter(|_| cfg!(feature = "plants")) {
         Some((flag, [])) if flag == "--all" => Ok(find_plants(Search::all().collect())),
         Some((flag, names @ [_, ..])) if flag == "--find" => {

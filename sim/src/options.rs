@@ -130,8 +130,7 @@ pub struct Misuse(String);
 
 impl fmt::Display for Misuse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let bugs: Vec<String> = Plant::all().map(Plant::name).collect();
-        write!(f, "{}\n\n{USAGE}\nbugs:  {}", self.0, bugs.join(", "))
+        write!(f, "{}\n\n{}", self.0, Options::usage())
     }
 }
 
@@ -156,6 +155,12 @@ const USAGE: &str = "usage: cargo sim --seeds A..B [--coverage] [--twice]
 ";
 
 impl Options {
+    /// The text of `--help`.
+    #[must_use]
+    pub fn usage() -> String {
+        format!("{USAGE}\nbugs:  {}", Vec::from_iter(Plant::all().map(Plant::name)).join(", "))
+    }
+
     /// Runs these seeds, and nothing else.
     #[must_use]
     pub fn new(world: World, seeds: Range<u64>) -> Self {
