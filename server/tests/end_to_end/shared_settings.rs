@@ -136,6 +136,7 @@ fn doctor_reports_an_unfinished_setup_and_a_stale_crl() {
         })
     };
     assert_eq!(doctor("no-backup", true)["level"], "note");
+    assert_eq!(doctor("auth-disabled", true)["what"], "Authentication was never enabled");
     admin("ctl user add app --no-password; ctl cert client app").expect("it is open");
     let put = || admin("ctl --cert cluster/clients/app.crt --key cluster/clients/app.key put k v");
     // The advice depends on whether root exists.

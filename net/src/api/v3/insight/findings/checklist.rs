@@ -9,24 +9,36 @@ pub(super) fn all(view: View<'_>) -> impl Iterator<Item = Finding> + use<> {
 
 fn auth_disabled(view: View<'_>) -> Option<Finding> {
     let (v3, v2) = (view.replica.state().v3_auth(), view.replica.state().v2().auth());
+    // `quorractl init` issues this certificate. Other names may only be meant for TLS, as in Kubernetes.
+    let is_called_by_root = view.identity.is_some_and(|it| it.common_name == "root");
     // An open v2 API beside v3 authentication is the finding `open-access`.
     let (api, mend) = if v3.is_enabled() {
         return None;
     } else if v3.user("root").is_some() {
         ("v3", "quorractl auth enable")
-    } else if v3.users().next().is_some() {
+    } else if v3.users().next().is_some() || is_called_by_root {
         ("v3", "quorractl auth enable --create-root --user root")
     } else if view.options.v2 && !v2.is_enabled() && v2.users().next().is_some() {
         ("v2", "")
     } else {
         return None;
     };
+    let (what, evidence) = match api == "v3" && v3.users().next().is_none() {
+        true => (
+            "Authentication was never enabled",
+            "Your certificate names root, but the cluster has no users.".into(),
+        ),
+        false => (
+            "Users exist, but authentication is disabled",
+            format!("The permissions of the {api} users are not enforced."),
+        ),
+    };
     Some(Finding {
         id: "auth-disabled",
         level: Level::Advice,
         about: None,
-        what: "Users exist, but authentication is disabled".into(),
-        evidence: format!("The permissions of the {api} users are not enforced."),
+        what: what.into(),
+        evidence,
         follows: "Every client that can connect may read and write every key.".into(),
         mend: mend.into(),
     })
