@@ -65,11 +65,20 @@ cluster() {
 # Before `hosts`: a directory /mnt/backups that all hosts share.
 shared_disk() { mkdir -p "$STAGE/mnt/backups"; mount --bind "$STAGE/mnt" /mnt; }
 
+# new_volume HOST: mounts an empty volume at the data directory, in place of any earlier one.
+new_volume() {
+  local data=/var/lib/quorra/data volume
+  volume=$(mktemp -d "$STAGE/$1/volume.XXXXXX")
+  mkdir -m 700 "$volume/lost+found"
+  on "$1" sh -ec "if mountpoint -q $data; then umount $data; fi; mkdir -p $data; mount --bind '$volume' $data"
+}
+
 # secure_cluster [SETTING...]: what the security page sets up, on the hosts of MEMBERS or else on all.
-# INIT_FLAGS go to `init`.
+# INIT_FLAGS go to `init`. If VOLUMES is set, each host's data directory is a mount point.
 secure_cluster() {
   local host members=()
   hosts
+  [ -z "${VOLUMES:-}" ] || for host in "${HOSTS[@]}"; do new_volume "$host"; done
   for host in ${MEMBERS:-${HOSTS[*]}}; do members+=("$host=10.0.0.${host#infra}"); done
   quorractl init "${members[@]}" "${INIT_FLAGS[@]}"
   printf '%s\n' "$@" >>cluster/settings.env
@@ -94,6 +103,21 @@ single_member() {
 # Stops both services and deletes their data.
 wipe() { on "$1" sh -ec 'systemctl stop quorra; systemctl stop etcd; rm -rf /var/lib/quorra/* /var/lib/etcd/*'; }
 wipe_all() { for host in "${HOSTS[@]}"; do wipe "$host"; done; }
+
+# crash HOST...: kills these members, and waits until they have exited.
+crash() {
+  local host
+  for host; do kill -KILL "$(cat "$STAGE/$host/quorra.pid")"; done
+  for host; do retry test ! -e "$STAGE/$host/quorra.pid"; done
+}
+
+# Waits until every member has applied the last write of `secure_cluster`, for which a quorum was enough.
+await_replication() { for host in "${HOSTS[@]}"; do retry ctl --endpoints "10.0.0.${host#infra}:2379" get greeting; done; }
+
+# await_log HOST TEXT: waits until the member has logged this text since its last start.
+await_log() { retry grep "$2" "$STAGE/$1/quorra.log"; }
+
+doctor_prints() { ctl doctor | grep "$1"; }
 
 # fill KEY...: writes values of 100 kB to these keys in turn, until the cluster is out of space.
 fill() {
@@ -161,7 +185,7 @@ scene__security__rotate_or_revoke_a_certificate() {
   on infra1 cmp /etc/quorra/peer.key "$PWD/cluster/members/infra1/peer.key"
 }
 scene__monitoring() { hosts; cluster quorra ETCD_ENABLE_V2=false ETCD_LISTEN_METRICS_URLS=http://0.0.0.0:2381; }
-scene__backup() { shared_disk; secure_cluster; }
+scene__backup() { shared_disk; VOLUMES=yes secure_cluster; }
 # A restore on hosts whose members still run, to a time, and with settings that have lost the backup.
 scene__backup__back_up_a_stopped_member() {
   local install=$PWD/cluster/members/infra1/install time output stop
@@ -178,10 +202,11 @@ scene__backup__back_up_a_stopped_member() {
   sh -c "$(cut -d '"' -f 2 <<<"$output")"
   output=$(install_all --restore file:///mnt/backups/production --at-time "$time" "$stop" 2>&1) ||
     { echo "$output"; false; }
-  [[ $output == *"Removed ETCD_BACKUP_TO"*"Moved the old data to"*"other members still run"*"is not backed up"* ]]
+  [[ $output == *"Removed ETCD_BACKUP_TO"*"Moved the old data to /var/lib/quorra/data/old."*"other members still run"*"is not backed up"* ]]
   retry ctl endpoint health
   ctl get greeting | grep hello
-  ctl doctor | grep "^INFO .*(restored-without-backup)"
+  each test -d /var/lib/quorra/data/lost+found
+  retry doctor_prints "^INFO .*(restored-without-backup)"
 }
 scene__upgrade() { secure_cluster; }
 
@@ -190,7 +215,7 @@ scene__restore() {
   local INIT_FLAGS=(--backup-to file:///mnt/backups/production --backup-key-file key --audit-log /var/lib/audit/log)
   shared_disk
   age-keygen -o key
-  MEMBERS="infra1 infra2" secure_cluster ETCD_AUTO_PROMOTE=true
+  VOLUMES=yes MEMBERS="infra1 infra2" secure_cluster ETCD_AUTO_PROMOTE=true
   quorractl cert member infra3=10.0.0.3
   until ctl member add infra3 --learner --peer-urls https://10.0.0.3:2380 >added; do sleep 1; done
   grep ^ETCD_ added >>cluster/members/infra3/quorra.env
@@ -204,9 +229,9 @@ scene__restore() {
   on infra1 "$PWD/stale/install" 2>&1 | grep "revokes certificates that this copy does not"
   retry ctl --endpoints "$ENDPOINTS" endpoint health
   retry ctl backup now
-  for host in "${HOSTS[@]}"; do kill -KILL "$(cat "$STAGE/$host/quorra.pid")"; done
-  for host in "${HOSTS[@]}"; do retry test ! -e "$STAGE/$host/quorra.pid"; done
-  each rm -r /etc/quorra /etc/default/quorra /etc/systemd /var/lib/quorra /var/lib/audit
+  crash "${HOSTS[@]}"
+  for host in "${HOSTS[@]}"; do new_volume "$host"; done
+  each rm -r /etc/quorra /etc/default/quorra /etc/systemd /var/lib/audit
 }
 # After the runbook, all three are in force on every member.
 scene__restore__bring_back_a_prefix() {
@@ -225,11 +250,34 @@ scene__restore__bring_back_a_prefix() {
 }
 scene__import() { hosts; cluster etcd; }
 
-scene__replace_member() { secure_cluster; on infra3 systemctl stop quorra; }
+scene__replace_member() { VOLUMES=yes secure_cluster; await_replication; on infra3 systemctl stop quorra; }
 
 scene__add_member() { MEMBERS=infra1 secure_cluster; }
 
-scene__lost_quorum() { secure_cluster; wipe infra2; wipe infra3; }
+scene__lost_quorum() { VOLUMES=yes secure_cluster; await_replication; crash infra2 infra3; }
+
+# After the lost-quorum runbook, the two lost hosts return with their data.
+scene__two_histories() {
+  local host
+  scene__lost_quorum
+  echo ETCD_FORCE_NEW_CLUSTER=true | on infra1 tee -a /etc/default/quorra
+  on infra1 systemctl restart quorra
+  on infra1 sed -i /ETCD_FORCE_NEW_CLUSTER/d /etc/default/quorra
+  retry ctl put recovered yes
+  for host in infra2 infra3; do on "$host" systemctl start --no-block quorra; done
+  for host in infra2 infra3; do await_log "$host" "serves no clients, because its history has yielded"; done
+  for host in infra2 infra3; do retry doctor_prints "member add $host .*10.0.0.${host#infra}:2380"; done
+}
+# The second host rejoins in the other way that the page names: with root's password, and without `member add`.
+scene__two_histories__verify() {
+  printf '%s\n' "ETCD_JOIN_HISTORY=$(grep -oP -m 1 'join-history=\K[^"\\]+' "$STAGE/infra3/quorra.log")" \
+    "ETCD_REJOIN_PASSWORD_FILE=$PWD/cluster/root.password" | on infra3 tee -a /etc/default/quorra
+  on infra3 systemctl restart quorra
+  await_log infra3 "has rejoined"
+  await_replication
+  for host in infra2 infra3; do ctl --endpoints "10.0.0.${host#infra}:2379" get recovered --consistency s | grep yes; done
+  each test -d /var/lib/quorra/data/lost+found
+}
 
 scene__overload() { secure_cluster; }
 scene__nospace() { secure_cluster ETCD_QUOTA_BACKEND_BYTES=2000000; fill /jobs/done/{1..5}; }
