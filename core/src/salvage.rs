@@ -1,4 +1,5 @@
-//! Recovers what is intact from a member's damaged or set-aside files. It only reads.
+//! Recovers what is intact from a member's damaged files, or from files that it set aside (kept in a separate
+//! directory) after finding damage or divergence from the quorum. No file is modified.
 //!
 //! The result is the newest intact checkpoint, plus the committed entries that follow it without a
 //! gap. So it is a state that the cluster really had, and never a mixture of several.
@@ -75,7 +76,8 @@ pub fn salvage(
 /// Salvages the intact parts of the newest checkpoint, and the entries after it, including the unconfirmed
 /// ones, whose number it also returns. None if that checkpoint is intact, or nothing is left of it.
 ///
-/// An API whose users may be lost gets authentication with only the user `root`, and this password.
+/// If the users of the v2 or v3 API may be lost, authentication is enabled for that API, with root as its
+/// only user. The argument `root` is that user's password hash.
 ///
 /// # Errors
 /// If the files were written by a newer version.
@@ -162,8 +164,9 @@ fn recover(
     let member = scan.identity.map(|it| it.member).or_else(|| note?.member);
     // What a sole voter has written to its disk is committed.
     let is_alone = member.is_some_and(|own| state.configuration().voters == [own].into());
-    // The held entries are a prefix of the log as of the last intact header, even if later entries are
-    // damaged. If the log continued after that header, a lost record may have overwritten them.
+    // `scan.held` has the entries not known to be committed. They match the log as of the last intact WAL
+    // record header, even if later entries are damaged. If the WAL continued after that header, a lost record
+    // may have overwritten them.
     let is_current = scan.last == last;
     if unconfirmed.is_empty() && (is_alone || is_current) {
         unconfirmed = scan.held.into();
@@ -197,7 +200,8 @@ fn apply(
     Ok(Position { term: entry.term, index: entry.index })
 }
 
-/// Loads a checkpoint and the entries that were set aside with it, or says where it is damaged.
+/// Loads a checkpoint, or returns where it is damaged. The checkpoint that a diverged member saved
+/// (`File::Outvoted`) can also contain the log entries after its state, which are returned too.
 fn load(
     Found { file, length }: Found,
     slice_keys: usize,

@@ -51,7 +51,8 @@ pub(crate) struct Budget {
     is_freed: bool,
     /// The process is short of memory, so all but the favourite get the minimum allowance.
     pub(crate) is_short: bool,
-    /// While the buffers may keep writes rejected: for how long a connection may make no progress.
+    /// How long a connection may stall before it is closed. Set only while the member keeps rejecting writes
+    /// for lack of memory, and the client buffers are large enough to be the cause.
     pub(crate) shortage_patience: Option<Duration>,
     next_look: Option<Instant>,
 }
@@ -239,8 +240,8 @@ impl Budget {
         !self.waiting.is_empty() || self.is_exceeded()
     }
 
-    /// The connections with large buffers that make no progress, longest stalled first. Empty
-    /// unless their memory `is_wanted`, or keeps writes rejected.
+    /// The connections with large buffers that make no progress, longest stalled first. Empty unless the
+    /// caller needs memory freed (`is_wanted`), or `shortage_patience` is set.
     pub(crate) fn unmoving(&mut self, now: Now, is_wanted: bool) -> Vec<ConnectionId> {
         if !is_wanted && self.shortage_patience.is_none() {
             self.next_look = None;

@@ -90,7 +90,7 @@ pub(super) enum Request {
     SetLimit(LimitSetRequest),
     DeleteLimit(LimitDeleteRequest),
     ListLimits,
-    /// The scene that sends it compares its response.
+    /// The content of this response is checked in `scenes/top.rs`, not by `check_admin`.
     Top(TopRequest),
 }
 
@@ -123,8 +123,8 @@ impl Request {
         }
     }
 
-    /// The command of a change, or why the request is invalid. A login is left out: its entry does not
-    /// say which call it is for.
+    /// The command that this request should append to the Raft log, if any, or why the request is invalid.
+    /// Returns `None` for a login, because its log entry cannot be matched to a particular call.
     pub(super) fn command(&self) -> Result<Option<Body>, Failure> {
         let change = match self {
             Self::Enable => Change::Enable,

@@ -1,4 +1,5 @@
-//! Pieces that are damaged soon after their upload, and the rule that retention never relies on them.
+//! Damages backup files (pieces) soon after their upload, and checks that retention does not delete older
+//! files that are still needed because of the damage.
 
 use std::ops::RangeInclusive;
 
@@ -9,7 +10,7 @@ use super::BackupWorld;
 use crate::backup_target::Change;
 use crate::check::{Rule, Verdict};
 
-/// The entries of one history that some files can restore.
+/// The log indexes to which one cluster can be restored from a given set of backup files.
 #[derive(Debug)]
 struct Restorable(Vec<RangeInclusive<Index>>);
 
@@ -39,8 +40,9 @@ impl BackupWorld {
         }
     }
 
-    /// The deletions of one task must leave the window and the newest point as restorable as they were.
-    /// Only a piece whose damage is neither reported nor visible in a listing may pass for intact.
+    /// Checks the deletions of one backup task of cluster `number`. The newest restorable index, and every
+    /// restorable write within `--backup-keep`, must remain restorable. A damaged file that remains counts as
+    /// intact only if the task could not know better: it is not empty, and no warning names it.
     pub(super) fn check_kept_points(
         &self,
         number: usize,

@@ -1,4 +1,5 @@
-//! The operator's commands, each on a node of its own, and the rules for what a procedure may change.
+//! Runs the operator's `quorractl` commands, each as its own simulated process. Checks that commands and
+//! rejoining members remove or promote only the intended members, and that a reported success is true.
 
 use std::collections::BTreeSet;
 
@@ -34,7 +35,8 @@ impl OperatorWorld {
             Command::Replace { name, to, gives_url: true } => {
                 member.name == *name && member.machine != *to
             }
-            // During a move, the name means the old member until its successor has started.
+            // A member that has not started has no name yet. The name given for its machine refers to it only
+            // if no current member, such as the one it replaces, has that name.
             Command::Retire(Naming::Names, machines) if member.name.is_empty() => {
                 machines.iter().any(|(name, at)| *at == member.machine && !is_taken(name))
             }
@@ -97,7 +99,8 @@ impl OperatorWorld {
         }
     }
 
-    /// After a split, a command may reach any running history. It is therefore only required to remove the
+    /// Relaxes what running commands must do, given the member list on machine `at`. After a split brain
+    /// (`has_split`), a command may reach any of the diverged clusters, so it is only required to remove the
     /// members on which all of them agree.
     pub(super) fn limit_commands_to(&mut self, at: usize) {
         let replica = self.fleet.machines[at].replica();
@@ -163,7 +166,8 @@ impl OperatorWorld {
         };
         let machine = member.machine;
         let is_meant = match intent {
-            // A copy of a learner's disk promotes its own ID, which lists the original's machine.
+            // A member started from a copy of a learner's disk may promote its own ID, although the member
+            // list places that ID on the original learner's machine.
             Intent::Rejoin(at) => machine == *at || !removes && self.services[*at].id == id,
             Intent::Command(Command::Replace { name, to, gives_url }) => {
                 machine == *to || (removes || !gives_url) && member.name == *name

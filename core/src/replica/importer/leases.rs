@@ -1,9 +1,11 @@
-//! Imported leases after the switch, when clients can still renew them at the source.
+//! Lease expiry after a live import has finished, while clients can still renew imported leases at the source
+//! (the etcd cluster that was imported).
 //!
-//! A fenced etcd still confirms keep-alives. So when an imported lease expires here, the leader *holds* it:
-//! it does not revoke it until the source reports it expired too. A new leader knows nothing about the
-//! source, and holds all of them. When the source is no longer watched, or has been unreachable for the grace
-//! period, they are held for one more TTL, because the source may just have confirmed a renewal.
+//! The import blocks writes at the source with a CORRUPT alarm, but etcd still confirms keep-alives. So when
+//! an imported lease expires here, the leader *holds* it: it does not revoke it until the source reports it
+//! expired too. A new leader knows nothing about the source, and holds all such leases. When the source is no
+//! longer monitored, or has been unreachable for the grace period, the leases are held for one more TTL,
+//! because the source may just have confirmed a renewal.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
