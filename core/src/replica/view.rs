@@ -1,4 +1,7 @@
 //! Read-only accessors of the replica, for responses, metrics and the simulator's checkers.
+//!
+//! A *turn* is one event-loop iteration. The *cluster key* is the secret with which members authenticate each
+//! other. A *format level* is the cluster-wide version of the stored and transmitted formats.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -103,7 +106,8 @@ impl Replica {
             && self.state().cluster_key().is_none()
     }
 
-    /// The term in which this member leads, once it has applied all earlier terms, and unless it is fenced.
+    /// The current term, if this member is the leader, has applied the entries of all earlier terms, and may
+    /// serve its state (see `is_fenced`).
     pub(super) fn leads_in(&self) -> Option<Term> {
         (self.makes_periodic_proposals() && !self.is_fenced()).then(|| self.raft.term())
     }
@@ -154,7 +158,8 @@ impl Replica {
         self.leases.kept
     }
 
-    /// The members whose memory limit keeps this one from adding data: itself, and the other voters.
+    /// The members that are low on memory, and so make this member reject writes that add data. Only this
+    /// member itself and other voters count.
     pub fn short_of_memory(&self) -> impl Iterator<Item = MemberId> {
         let members = &self.membership().members;
         let votes = |id: &MemberId| members.get(id).is_some_and(|member| !member.is_learner);
@@ -257,7 +262,7 @@ impl Replica {
         self.peers.acknowledged_by(peer)
     }
 
-    /// The applied index and the hash of the state there; none while long work is unfinished.
+    /// The applied index and the state hash at it. None while a long write is still being applied.
     #[must_use]
     pub fn state_hash(&self) -> Option<(Index, u64)> {
         Some((self.machine.applied().index, self.machine.state().hash()?))

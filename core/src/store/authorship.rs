@@ -1,5 +1,7 @@
 //! The times and authors of revisions in a snapshot file.
 //!
+//! The bucket also records the *format level*: the cluster-wide version of Quorra's data formats.
+//!
 //! etcd's records have no room for them, so they go into a bucket of their own. etcd, and versions of
 //! Quorra that do not know the bucket, ignore it.
 //!

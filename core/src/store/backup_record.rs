@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 use crate::codec::{DecodeError, Reader, Write};
 use crate::history::HistoryId;
 
-/// Where the cluster is backed up, and with which key. It is replicated from format level 3 on.
+/// Where the cluster is backed up, and with which encryption key. It is replicated from format level 3 on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
     pub(crate) target: String,
@@ -17,7 +17,8 @@ pub struct Record {
 }
 
 impl Record {
-    /// What a restored cluster inherits: it has no target yet, but its data must stay encrypted.
+    /// The record for a cluster that is restored from this backup. It has no target yet, but keeps the
+    /// encryption key's ID so that its backups stay encrypted. None if the backup is not encrypted.
     pub(crate) fn inherited(&self) -> Option<Self> {
         self.key.map(|_| Self { target: String::new(), ..*self })
     }
@@ -36,12 +37,14 @@ impl Record {
     }
 }
 
-/// One line of log entries. A history has several if its log has gone back under the same ID, as when
-/// a member was started from an old copy of its disk.
+/// One unbroken sequence of log entries in a backup.
+///
+/// A *history* is a cluster's log since its bootstrap, restore or `--force-new-cluster`. It gets a new branch
+/// if its log is rolled back, as when a member was started from an old copy of its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Branch {
     pub(crate) history: HistoryId,
-    /// Zero for the first one.
+    /// Zero for the first branch of a history.
     pub(crate) number: u64,
 }
 

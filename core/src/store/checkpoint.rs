@@ -1,6 +1,8 @@
 //! The format of a checkpoint (a Raft snapshot). A member loads one at startup, and a leader sends one to a
 //! follower that is too far behind.
 //!
+//! *Level* means format level: the cluster-wide version of the data formats (module `format`).
+//!
 //! ```text
 //! chunk    length (4)  CRC-32C (4)  payload: kind (1), content
 //! file     header | v3 users | leases ... | v3 keys ... | v2 items ... | trailer
@@ -69,15 +71,19 @@ mod kind {
     pub(super) const AUTHORS: u8 = 9;
     /// The limits of clients, before the leases. Absent if there are none.
     pub(super) const CLIENT_LIMITS: u8 = 26;
-    /// The parent of the state's history, before the leases. Only from level 3 on.
+    /// The point of an earlier cluster's log from which this cluster was restored or forced
+    /// (`--force-new-cluster`). It precedes the leases, and exists only from level 3 on.
     pub(super) const LINEAGE: u8 = 24;
     /// Where the cluster is backed up, after the lineage. Only from level 3 on.
     pub(super) const BACKUP: u8 = 25;
-    /// Identifies the log, before the leases. Only from level 4 on.
+    /// One checksum per Raft term, to identify the log. It precedes the leases, and exists only from level 4
+    /// on.
     pub(super) const TERM_MARKS: u8 = 27;
-    /// Log entries after the state, before the trailer. Only in a state that is set aside.
+    /// The log entries that follow the state, before the trailer. Only in the copy that a member saves for
+    /// recovery before the leader's snapshot replaces its state.
     pub(super) const ENTRIES: u8 = 28;
-    /// The format level and whether v2 is closed, directly behind the header. Absent at level 1.
+    /// The format level and whether the v2 API is off by default, directly after the header.
+    /// Absent at level 1.
     pub(super) const LEVEL: u8 = 10;
     /// The progress of a live import, after the authors.
     pub(super) const IMPORT: u8 = 11;
@@ -121,8 +127,8 @@ enum Stage {
 }
 
 impl State {
-    /// Begins a checkpoint of the current state, whose last applied entry is `at`. Returns None while the
-    /// state is blocked or a compaction is removing history.
+    /// Begins a checkpoint of the current state, whose last applied entry is `at`. Returns None while an
+    /// entry is only partly applied, or a compaction is removing history.
     pub fn begin_checkpoint(&mut self, at: Position) -> Option<Writer> {
         self.begin_checkpoint_with(at, usize::MAX)
     }
@@ -214,7 +220,7 @@ impl Writer {
         Self { chunk_bytes, ..self }
     }
 
-    /// Adds the log entries that follow the state. Only a salvage can read such a file.
+    /// Adds the log entries that follow the state. Only the recovery code in `salvage` can read such a file.
     pub(crate) fn add_entries(&mut self, entries: impl Iterator<Item = Entry>) {
         self.entries.extend(entries);
     }

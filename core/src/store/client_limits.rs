@@ -67,7 +67,7 @@ impl ClientLimits {
         true
     }
 
-    /// Zero without limits, as in versions that have none.
+    /// The limits' part of the state hash. Zero if none is set, to match versions without this feature.
     pub(super) fn hash(&self) -> u64 {
         if self.is_empty() {
             return 0;

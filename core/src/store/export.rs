@@ -136,7 +136,8 @@ impl Export {
         let pin = state.v3().pin(owner, now)?;
         let v2 = match scope {
             Scope::V3 => None,
-            // Without v2 data the file is restored like one of etcd's, which keeps the v2 API closed.
+            // The v2 API is off by default here and has no data, so leave it out. The file is then restored
+            // like one of etcd's, which keeps that API off.
             Scope::Both if state.is_v2_closed() && state.v2().is_empty() => None,
             Scope::Both => Some(Dump::of(state.v2())?),
         };
@@ -299,8 +300,9 @@ impl Pass {
             *last_revision = entry.revision();
             pages.waiting() < AHEAD_BYTES
         });
-        // After a bump the current revision has no record, but `etcdutl` counts its own bump from the
-        // newest one. A tombstone of the empty key is a record that no read, watch or hash includes.
+        // After a restore with `--bump-revision`, the current revision has no record. But `etcdutl` bumps
+        // from the newest record, so add one: a tombstone of the empty key, which no read, watch or hash
+        // includes.
         if is_complete && *last_revision < pin.revision {
             let mut key = Vec::new();
             v3::put_revision(&mut key, pin.revision, 0);
@@ -360,8 +362,8 @@ impl Pass {
         let Self { pages, tree, pieces, piece, .. } = self;
         while *visits > 0 && pages.waiting() < AHEAD_BYTES {
             let is_complete = dump.read(state.v2(), visits, V2_PIECE_BYTES, piece);
-            // Emit only full pieces, except the last. Slices end at different points in the two passes, which
-            // must still produce the same pages.
+            // Emit only full pieces, except the last. `visits` runs out at different points in the two
+            // passes, which must still produce the same pages.
             if is_complete || piece.len() == V2_PIECE_BYTES {
                 tree.push(pages, &pieces.to_be_bytes(), piece.len(), |out| out.put_bytes(piece));
                 piece.clear();

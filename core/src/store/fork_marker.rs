@@ -1,7 +1,10 @@
-//! How `--force-new-cluster` begins a history below format level 3, where no command can say so.
+//! Records a `--force-new-cluster` in a cluster below format level 3, which lacks the `Fork` command.
 //!
-//! The forced member adds a learner with a random ID from a reserved range, and removes it again. Every
-//! version stores and replicates the IDs of removed members, so this marker survives a rollback.
+//! Forcing begins a new *history*: a log that diverges from the old cluster's, and so needs an ID of its own.
+//! That ID is derived from the cluster key (the members' shared secret) and the markers described below.
+//!
+//! The forced member adds a learner with a random ID from a reserved range, and removes it again. The removed
+//! ID is the *marker*. Every version of Quorra replicates removed IDs, so the marker survives a downgrade.
 
 use alloc::string::String;
 use alloc::vec::Vec;

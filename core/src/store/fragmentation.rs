@@ -4,7 +4,8 @@
 //! resident. So after much was deleted, a store makes a *pass* over its keys and allocates each survivor
 //! again. The allocator fills its oldest pages first, which empties the others.
 //!
-//! A pass affects no response, size or hash.
+//! A pass runs in short *slices*, so that it does not stall the event loop. It affects no response, size or
+//! hash.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -46,8 +47,8 @@ impl Passes {
         }
     }
 
-    /// Notes that a reader has freed records which a store of `size` no longer had. An earlier pass could not
-    /// empty their pages.
+    /// Notes that a reader has freed `bytes` of records that the store had already deleted. No earlier pass
+    /// could empty their pages, so this counts as shrinking. `size` is the store's current size.
     pub(super) fn released(&mut self, bytes: u64, size: u64) {
         self.peak_bytes = self.peak_bytes.max(size) + bytes;
         self.resized(size + bytes, size);

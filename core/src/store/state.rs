@@ -1,4 +1,7 @@
 //! The complete replicated state: both stores and the cluster metadata.
+//!
+//! Long operations run in *slices* of a bounded number of keys, so that they do not stall the event loop. A
+//! *stamp* is the timestamp that the leader puts in a command. A *checkpoint* is a Raft snapshot on disk.
 
 mod application;
 pub(super) mod difference;
@@ -77,8 +80,10 @@ impl State {
         state
     }
 
-    /// Stands in for this state while it is loaded: the same members, users and revisions, without
-    /// keys and leases. It is always blocked, so it has no hash and no checkpoint.
+    /// A stand-in to use while this state is loaded from a snapshot: the same members, users and revisions,
+    /// without keys and leases.
+    ///
+    /// `is_blocked` is always true for it, so it is never hashed or written to a checkpoint.
     pub(super) fn placeholder(&self, slice_keys: usize) -> Self {
         let revision = self.revision();
         let (v3, _) = v3::Loader::new(revision, revision, CHECKPOINT_VERSION)
@@ -107,8 +112,8 @@ impl State {
         }
     }
 
-    /// For a state that was imported from etcd. If v3 authentication protected it and it has no v2
-    /// data, the v2 API stays closed, as it was in etcd: see [`Self::is_v2_closed`].
+    /// Turns the v2 API off by default in a state imported from etcd, if v3 auth is enabled and there is no
+    /// v2 data. The v2 API would otherwise be unprotected. See [`Self::is_v2_closed`].
     pub fn close_unused_v2(&mut self) {
         if self.v3_auth().is_enabled() && self.v2.is_empty() {
             self.metadata.is_v2_closed = true;
@@ -172,7 +177,8 @@ impl State {
         self.expiring.is_some() || self.v2.has_work() || self.v3.has_work()
     }
 
-    /// Whether [`Self::work`] may be able to free memory that was lent out, even if no work is pending.
+    /// Whether responses or readers hold memory that [`Self::work`] frees once they are done with it. This
+    /// can be true even if no work is pending.
     #[must_use]
     pub fn has_lent(&self) -> bool {
         self.v3.has_lent()

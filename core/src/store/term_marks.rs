@@ -1,7 +1,8 @@
 //! Identifies the log that has led to a state, from format level 4 on.
 //!
-//! A quorum that restarts from older copies of its directories reuses terms and indexes for other
-//! commands. A snapshot has no entries that could show this, so the state keeps one mark for each term.
+//! A quorum that restarts from older copies of its data directories reuses terms and indexes for other
+//! commands. A snapshot has no entries that could show this, so the state keeps a *mark* for each term: the
+//! checksum of its first command and the index of its last.
 
 use alloc::collections::VecDeque;
 
@@ -41,7 +42,8 @@ impl TermMarks {
         self.0.is_empty()
     }
 
-    /// Whether this log has every command that `earlier` has recorded. None if that is too long ago.
+    /// Whether this log has every command that `earlier` has recorded. None if the last term of `earlier` is
+    /// older than all terms that are still remembered.
     pub(crate) fn continues(&self, earlier: &Self) -> Option<bool> {
         let Some(end) = earlier.0.back() else { return Some(true) };
         let is_forgotten = self.0.len() >= MARKS_MAX && self.0[0].term > end.term;

@@ -1,6 +1,8 @@
 //! Keeps committed writes that the rest of the cluster has lost, as when a quorum was started from older
 //! copies of its data directories.
 //!
+//! To *set a state aside* is to save it to a separate file, from which an operator can recover the writes.
+//!
 //! | the leader sends | this member |
 //! | --- | --- |
 //! | entries that conflict with committed ones | records that in the `mark` file, and exits |
@@ -8,10 +10,13 @@
 //! | a snapshot that cannot be shown to have them | refuses the snapshot |
 //! | any snapshot after one of these | sets its state and the end of its log aside (`outvoted`), and installs it |
 //!
-//! The record is the member's commit index, and counts until that index advances. Until then, earlier
-//! versions refuse the data directory (`mark`). Below format level 4 a snapshot does not say
-//! which entries led to it. A voter can only lose entries across a restart, so [`compare`] then
-//! distrusts every snapshot that arrives while a restart cannot be ruled out (`peer_starts`).
+//! To record a loss, the member writes its commit index to the `mark` file. The record is valid until the
+//! commit index advances. Until then, earlier versions of Quorra refuse the data directory.
+//!
+//! From format level 4 on (the cluster-wide version of the data formats), a state has *term marks*: one
+//! checksum per Raft term, which identifies the log that led to it. Without them, a snapshot cannot prove
+//! that it has this member's writes. A voter can only lose entries across a restart, so [`compare`] then
+//! distrusts every snapshot unless a restart of the other voters is ruled out (module `peer_starts`).
 
 use super::Storage;
 use super::peer_starts::PeerStarts;
@@ -27,8 +32,8 @@ use crate::time::Instant;
 enum Loss {
     /// It lacks some of them.
     Certain,
-    /// It lacks this member's last start. A delayed proposal of an earlier start has the same effect.
-    /// Or the two logs cannot be compared.
+    /// The two logs cannot be compared, or the snapshot lacks the `Publish` command of this member's last
+    /// start. The latter is no proof: a delayed `Publish` of an earlier start may have replaced it.
     Possible,
 }
 
@@ -48,7 +53,7 @@ fn compare(
         Some(true) => {}
     }
     let is_unproven = has_unmarked_writes(own) && !peers.rules_out_restart(member, own, theirs);
-    // A live import may replace the store with an older one.
+    // A live import from etcd may reload the store at a lower revision, so revisions prove nothing.
     if own.is_importing() || theirs.is_importing() {
         return is_unproven.then_some(Loss::Possible);
     }
@@ -68,22 +73,23 @@ fn compare(
     (lacks_start || is_unproven).then_some(Loss::Possible)
 }
 
-/// Whether the state has writes that no term mark identifies. A state in which no voter has published
-/// itself was just bootstrapped or restored, and has no writes of its own.
+/// Whether the state has writes that no term mark identifies. If no voter has published its name and URLs
+/// yet, the state was just bootstrapped or restored, and has no writes of its own.
 fn has_unmarked_writes(state: &State) -> bool {
     state.term_marks().is_empty()
         && state.configuration().voters.iter().any(|&it| state.published_in(it).is_some())
 }
 
 impl Storage {
-    /// The leader has committed another entry at this index than this member.
+    /// Records that the leader and this member have committed different entries at `index`.
     pub(in crate::replica) fn on_overruled(&mut self, index: Index, raft: &Raft) {
         self.notes.record_only_copy(raft.commit_index());
         self.outvoted.keep_lost_writes(raft.commit_index());
         self.overruled_at.get_or_insert(index);
     }
 
-    /// Whether there is such a conflict. A full disk can delay its record, and thus the exit, for any time.
+    /// Whether a committed entry conflicts with the leader's. The member exits only after it has recorded
+    /// that on disk, which a full disk can delay indefinitely.
     pub(in crate::replica) fn is_overruled(&self) -> bool {
         self.overruled_at.is_some()
     }

@@ -1,5 +1,9 @@
 //! Sets the state of an outvoted member aside before the leader's snapshot replaces it.
 //!
+//! A member is *outvoted* if a quorum has a different state hash at the same index. To *set a state aside* is
+//! to copy it to a numbered file for the operator. A copy is *precautionary* if nothing proves that the
+//! leader lacks any of its data.
+//!
 //! A quorum with another state hash is probably right, but it may also have lost data that only this
 //! member still has. So the state is written to a file in the format of a checkpoint, and read back.
 //! The read-back compares bytes only, because a state that was corrupted in memory does not match its
@@ -8,8 +12,8 @@
 //!
 //! # Invariants
 //! - No snapshot is installed while [`Outvoted::holds_back`] is true.
-//! - A copy that the operator has deleted counts only until the term changes, the member restarts, or a
-//!   loss becomes certain. So deleting it makes room for the snapshot, but waives no later loss.
+//! - If the operator deletes a copy, the snapshot may be installed without one. That waiver ends when the
+//!   term changes, the member restarts, or it becomes certain that the leader lacks writes.
 //! - A precautionary copy (`precautions`) is given up if it fails, or leaves no room for the snapshot.
 //! - At most one disk operation of this module is in flight.
 
@@ -55,9 +59,10 @@ pub(crate) struct Outvoted {
     lost_at: Option<Index>,
     /// The state that was last set aside.
     saved: Option<SavedState>,
-    /// The same from an earlier start. It does not count for an outvoted state, which may have changed in memory.
+    /// The state that was last set aside before this process started. It is ignored if the member is
+    /// outvoted, because the state may have been corrupted in memory since.
     saved_earlier: Option<SavedState>,
-    /// The term in which the newest copy counts even if it is deleted.
+    /// The Raft term during which the state counts as saved even if its newest copy is deleted.
     waivable_in: Option<Term>,
     /// A snapshot has not fitted on the disk since the newest copy began.
     has_snapshot_failed: bool,
@@ -93,11 +98,12 @@ impl Sum {
 }
 
 impl Outvoted {
-    /// Begins with what an earlier start has recorded.
+    /// Resumes from what the member recorded in its `mark` file before the restart.
     pub(crate) fn new(note: Remembered) -> Self {
         let (kept_until, saved_earlier) = (note.only_copy, note.set_aside);
         let precautions = note.precautions;
-        // The number of a deleted precautionary copy must not pass to one that has to stay.
+        // Never reuse the number of a precautionary copy, even a deleted one. A copy that must be kept would
+        // then be taken for precautionary, and deleted automatically.
         let highest = precautions.numbers().max().unwrap_or(0);
         Self {
             kept_until,
@@ -143,7 +149,8 @@ impl Outvoted {
         self.kept_until = Some(committed);
     }
 
-    /// The same for a state with writes that the leader certainly lacks. An earlier copy must still exist.
+    /// Like `keep`, for a state with writes that the leader certainly lacks. If the operator has already
+    /// deleted a copy of this state, a new one is made.
     pub(crate) fn keep_lost_writes(&mut self, committed: Index) {
         (self.kept_until, self.lost_at) = (Some(committed), Some(committed));
         self.waivable_in = None;
@@ -155,18 +162,18 @@ impl Outvoted {
         self.saved.or(earlier).filter(|it| it.index == raft.snapshot_floor())
     }
 
-    /// Whether that copy still exists.
+    /// Whether the file of `current_copy` still exists.
     fn is_on_disk(&self, raft: &Raft) -> bool {
         self.current_copy(raft).is_some_and(|it| self.numbers.contains(&it.number))
     }
 
-    /// Whether that copy exists, or the operator has given it up.
+    /// Whether the file of `current_copy` exists, or the operator has waived it by deleting it.
     pub(crate) fn is_saved(&self, raft: &Raft) -> bool {
         self.is_on_disk(raft)
             || self.current_copy(raft).is_some() && self.waivable_in == Some(raft.term())
     }
 
-    /// The same, but it must have been given up after the loss was certain.
+    /// Like `is_saved`, but a waiver counts only if it came after the leader was known to lack writes.
     pub(crate) fn covers_lost_writes(&self, raft: &Raft) -> bool {
         self.is_on_disk(raft) || self.is_saved(raft) && self.lost_at == Some(raft.commit_index())
     }
@@ -264,7 +271,8 @@ impl Outvoted {
             && bulk.in_flight(Purpose::Outvoted) == 0
     }
 
-    /// Writes, publishes or reads back the next piece.
+    /// Issues the copy's next disk operation: writes a chunk, publishes the complete file, or reads a part
+    /// back.
     pub(crate) fn advance(
         &mut self,
         state: &mut State,
@@ -370,7 +378,7 @@ impl Outvoted {
         let remove = DiskOp::Remove(File::Outvoted(copy.number));
         bulk.submit(Purpose::Removal, Vec::from([remove]), effects);
         if copy.is_precaution {
-            // It counts like a copy that the operator has deleted.
+            // A failed precautionary copy must not block the snapshot, so treat it as saved and then deleted.
             self.saved = Some(SavedState { index: copy.index, number: copy.number });
             self.highest = self.highest.max(copy.number);
         } else {

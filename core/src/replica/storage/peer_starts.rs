@@ -1,7 +1,11 @@
 //! Decides whether the other voters have run without a restart since a given state.
 //!
-//! A state records the incarnation in which each member has published itself, and every handshake names
-//! the incarnation that runs now. A voter that is not connected may have restarted.
+//! An *incarnation* identifies one run of a member's process. The replicated state records the incarnation in
+//! which each member last published its name and URLs, and a peer's handshake names its current one. A voter
+//! that is not connected may have restarted.
+//!
+//! A voter can lose committed entries only across a restart. So if none has restarted, the leader's snapshot
+//! can safely replace this member's state.
 
 use alloc::collections::BTreeMap;
 
@@ -11,7 +15,8 @@ use crate::time::{Duration, Instant};
 
 /// After a partition, members redial each other within this time.
 const CONNECT_TIME: Duration = Duration::from_secs(3);
-/// After a stall of this length, running peers connect again. A connection that stays may be half-open.
+/// If this member's event loop stalls for longer, all connections are disregarded. Running peers reconnect
+/// after such a stall, and a connection that remains may be half-open.
 const STALL_MAX: Duration = Duration::from_secs(6);
 
 /// The incarnations of the connected peers.
@@ -19,7 +24,7 @@ const STALL_MAX: Duration = Duration::from_secs(6);
 pub(crate) struct PeerStarts {
     connected: BTreeMap<MemberId, Incarnation>,
     now: Option<Instant>,
-    /// Since when a snapshot has needed a voter that is not connected.
+    /// Since when an arriving snapshot has been waiting for a voter to connect.
     waiting_since: Option<Instant>,
 }
 

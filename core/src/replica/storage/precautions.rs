@@ -1,4 +1,5 @@
-//! The set-aside states that were copied without any proof that the leader lacks their writes.
+//! Tracks *precautionary copies*: files to which a member saved ("set aside") its state before a snapshot
+//! replaced it, without proof that the leader lacked any of its writes.
 //!
 //! They must never hold up a member, so they do not count against the limit of set-aside states, and the
 //! member deletes them itself. Their numbers are stored in the `mark` file. A copy whose number is lost
@@ -6,7 +7,7 @@
 
 use crate::limits::PRECAUTIONARY_COPIES_MAX;
 
-/// Their numbers, in any order. Zero is a free place, and a newer copy has a higher number.
+/// The file numbers of the copies, in any order. Zero marks an unused slot. A newer copy has a higher number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Precautions(pub(super) [u64; PRECAUTIONARY_COPIES_MAX]);
 

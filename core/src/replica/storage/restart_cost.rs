@@ -1,9 +1,9 @@
 //! Estimates how long a restart would take, to decide when a checkpoint is worth writing.
 //!
-//! The core has no clock, so the unit is the time that it takes to load one byte of a checkpoint.
-//! Replaying a byte of the WAL counts as one and a half. A checkpoint is due when a restart would take
-//! one and a half times as long as from a new one. So data that is rewritten gets one after a third of
-//! its size, and data that only grows gets few, because they would save little.
+//! This crate has no clock, so the unit of cost is the time to load one byte of a checkpoint (a Raft snapshot
+//! on disk). Replaying a byte of the WAL costs 1.5. A checkpoint is due when a restart would take 1.5 times
+//! as long as it would from a new checkpoint. So one is due after a third of the data was overwritten. A
+//! store that only grows gets few checkpoints, because they would save little time.
 
 /// The fixed cost of decoding and applying an entry, in addition to its bytes.
 const ENTRY_COST: u64 = 512;
@@ -18,7 +18,8 @@ pub(super) struct RestartCost {
 }
 
 impl RestartCost {
-    /// Whether a checkpoint of a state of this size is due. It must replace more than `bytes_min`.
+    /// Whether a checkpoint of a state of `state_bytes` is due. It is not, unless the WAL since the last
+    /// checkpoint, plus the amount by which the state has shrunk, exceeds `bytes_min`.
     pub(super) fn is_excessive(&self, state_bytes: u64, bytes_min: u64) -> bool {
         let replaced = self.log_bytes + self.checkpoint_bytes.saturating_sub(state_bytes);
         let replay = self.log_bytes + self.log_bytes / 2 + self.entries * ENTRY_COST;

@@ -1,4 +1,4 @@
-//! Finds the intact chunks of a damaged checkpoint, and the sections that the damage may have held.
+//! Finds the intact chunks of a damaged checkpoint, and the sections that each damaged region may belong to.
 
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;

@@ -19,18 +19,18 @@ pub struct Gaps {
     pub missing: Vec<Interval>,
     /// A skipped write may have changed or deleted these keys.
     pub outdated: BTreeSet<Bytes>,
-    /// The same for ranges.
+    /// A skipped write may have deleted the keys in these ranges.
     pub outdated_ranges: Vec<Interval>,
     /// The writes after the checkpoint that were skipped, because their results depend on what is lost.
     pub skipped: u64,
     /// The last revision known to match the original cluster's. Later writes may have lower revisions than
     /// they had there. None if all match.
     pub exact_until: Option<i64>,
-    /// Leases may be lost. Those that keys refer to have [`Self::LEASE_TTL`].
+    /// Leases may be lost. A lost lease that a key refers to is recreated with [`Self::LEASE_TTL`].
     pub lacks_leases: bool,
     /// The v3 users and roles may be lost, and with them whether authentication was enabled.
     pub lacks_v3_users: bool,
-    /// The same for v2. All v2 keys of the checkpoint are lost then.
+    /// The v2 users and roles may be lost. In that case all v2 keys of the checkpoint are dropped too.
     pub lacks_v2_users: bool,
     /// Some v2 keys may be missing or outdated.
     pub lacks_v2_keys: bool,
@@ -57,7 +57,8 @@ impl Gaps {
     /// applied. If not, this records the consequences of skipping it.
     pub(crate) fn admits(&mut self, body: &Body, state: &State) -> bool {
         let is_known = match body {
-            // The history is gone, and the revision may not be the one that was meant.
+            // The checkpoint's older revisions were not salvaged, and skipped writes may have shifted the
+            // newer ones.
             Body::V3(Write::Compact { .. }) => return false,
             Body::V3(Write::Put(put)) => self.admits_op(&Op::Put(put.clone()), state),
             Body::V3(Write::DeleteRange(it)) => self.admits_op(&Op::DeleteRange(it.clone()), state),
@@ -85,7 +86,7 @@ impl Gaps {
             Op::Range(range) => range.revision <= 0,
             Op::DeleteRange(_) => true,
         });
-        // A deletion makes a revision only if it finds a key.
+        // A deletion takes a revision only if it finds a key. If that is unknown, later revisions may be off.
         let deletes_unknown =
             |op: &&Op| matches!(op, Op::DeleteRange(it) if !self.knows(&it.interval));
         if !is_known || ops.iter().any(deletes_unknown) {

@@ -67,7 +67,7 @@ pub struct Remains {
 }
 
 impl Remains {
-    /// The stamp of the checkpoint's newest command.
+    /// The leader's timestamp in the checkpoint's newest command.
     #[must_use]
     pub fn stamp(&self) -> WallTime {
         self.state.stamp()
@@ -88,7 +88,7 @@ impl Remains {
         self.state.placeholder(slice_keys)
     }
 
-    /// Drops a slice of it. True when nothing large is left.
+    /// Frees a bounded part of the data. Returns true when nothing large is left.
     pub fn dismantle(&mut self) -> bool {
         self.census.dismantle(SLICE_KEYS) && self.state.dismantle()
     }
@@ -168,7 +168,10 @@ impl Loader {
         Self { adopts: true, ..self }
     }
 
-    /// Also accepts log entries, and a state that does not match its own hash, as after a corruption in memory.
+    /// Prepares for a *set-aside* state: the copy that a diverged member saved before a snapshot replaced it.
+    ///
+    /// Such a file may contain log entries, and may not match its own hash if the state was corrupted in
+    /// memory.
     pub(crate) fn for_set_aside(self) -> Self {
         Self { is_set_aside: true, ..self }
     }
@@ -192,7 +195,8 @@ impl Loader {
     fn load_chunks(&mut self, bytes: &mut Bytes) -> Result<(), DecodeError> {
         while let Some(payload) = self.take_chunk(bytes)? {
             self.buffers.begin_chunk(FRONT_BYTES + payload.len());
-            // Zeros pass for an empty chunk, which no version writes.
+            // A zeroed region parses as an empty chunk with a valid checksum. No version writes empty chunks,
+            // so this is damage and not a newer format.
             let is_written = !payload.is_empty();
             self.load(payload).inspect_err(|_| self.is_misunderstood = is_written)?;
             self.chunks += 1;
@@ -434,7 +438,7 @@ fn split_chunk(bytes: &mut (impl Buf + AsRef<[u8]>)) -> Result<Bytes, DecodeErro
 pub struct Summary {
     /// Its last entry.
     pub at: Position,
-    /// The stamp of its newest command.
+    /// The leader's timestamp in its newest command.
     pub stamp: WallTime,
     /// Its v3 revision.
     pub revision: i64,

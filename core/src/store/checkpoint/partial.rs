@@ -76,7 +76,7 @@ impl Collected {
             kind::IMPORT => self.metadata.live_import = Some(Progress::read(content)?),
             kind::LEASES => self.leases.extend(fragment::leases(content)?),
             kind::V3 | kind::V3_REST => self.add_keys(kind == kind::V3_REST, content)?,
-            // After damage, past events may refer to lost ones.
+            // An intact chunk can fail to load, because its v2 events may refer to events in a damaged chunk.
             kind::V2 => self.gaps.lacks_v2_keys |= self.v2.load(content).is_err(),
             _ => {}
         }

@@ -96,11 +96,12 @@ pub enum Body {
     ClusterVersion(String),
     /// Sets the key with which members authenticate each other. Only the first committed key takes effect.
     ClusterKey(PeerKey),
-    /// Begins a new history under the same cluster key. Only `--force-new-cluster` writes it.
+    /// Begins a new *history*, a log that diverges from the old cluster's, but keeps the cluster key. Only
+    /// `--force-new-cluster` writes it.
     Fork {
-        /// The new history.
+        /// The ID of the new history.
         id: HistoryId,
-        /// The last entry of its parent.
+        /// The last entry that belongs to the old history.
         last: Index,
     },
     /// Records where the cluster is backed up. An operator proposes None to clear the record.
@@ -132,7 +133,7 @@ pub enum Body {
     Membership(Change),
     /// Raises the cluster's format level. Only a leader proposes it, in its own term.
     FormatLevel(Level),
-    /// Advances a live import.
+    /// Advances a live import, which copies the data of a running etcd cluster.
     Import(Box<live_import::Command>),
 }
 
@@ -338,14 +339,15 @@ impl Body {
         is_lease || matches!(self, Self::V3(_) | Self::V2(_) | Self::V2Auth(_) | Self::V3Auth(_))
     }
 
-    /// Whether it is a write that only a client proposes. A leader also compacts, and revokes expired leases.
+    /// Whether only a client can have proposed this write. That excludes compactions and lease expiries,
+    /// which a leader proposes on its own.
     pub(crate) fn proves_client(&self) -> bool {
         let is_expiry = matches!(self, Self::LeaseRevoke { expired: Some(_), .. });
         let is_compaction = matches!(self, Self::V3(super::v3::Write::Compact { .. }));
         self.is_client_write() && !is_expiry && !is_compaction
     }
 
-    /// Whether it is rare, and operators look for it in the log.
+    /// Whether this is a rare administrative change that operators expect to find in the server's log output.
     pub(crate) fn is_administrative(&self) -> bool {
         matches!(
             self,

@@ -52,8 +52,9 @@ pub(super) fn read_auth<F: File>(
             roles.retain(|role| role == ROOT || auth.has_role(role));
             roles.sort_unstable();
             roles.dedup();
-            // Only the option says that a user has no password. An empty hash locks the user out until
-            // the password is changed, and etcd 3.4 stores a hash even for a user with the option.
+            // Only the `no_password` option marks a user without a password. The hash cannot: an empty one
+            // just locks the user out until the password is changed, and etcd 3.4 stores a hash even with the
+            // option.
             let no_password = Message::read(user.text(4))?.number(1) != 0;
             let hash = String::from_utf8_lossy(&user.text(2)).into_owned();
             let hash = (!no_password).then_some(PasswordHash(hash));

@@ -1,4 +1,5 @@
-//! etcd's snapshot file as the steps of a [live import](crate::store::live_import).
+//! Converts etcd's snapshot file into the steps of a [live import](crate::store::live_import): the replicated
+//! commands that copy a running etcd cluster into this one.
 //!
 //! The file is read twice. The first pass finds the versions that were alive at the compacted
 //! revision, because etcd may not have removed the others yet. Only their keys are held in memory.

@@ -124,7 +124,7 @@ fn own_bucket<'a, F: File>(
     name: &str,
 ) -> Result<Option<Items<'a, F>>, F::Error> {
     let mut buckets: BTreeMap<Bytes, Items<'_, F>> = bolt.buckets()?.into_iter().collect();
-    // etcd notes the cluster's version there as soon as it has a leader.
+    // Quorra leaves this bucket empty. etcd writes the cluster version to it as soon as it has a leader.
     if let Some(mut cluster) = buckets.remove(&b"cluster"[..])
         && cluster.next_pair()?.is_some()
     {

@@ -9,7 +9,7 @@ use crate::codec::{DecodeError, Reader};
 /// Parses a revision key into the main revision, the sub-revision, and whether it marks a tombstone.
 pub(super) fn read_revision(key: &[u8]) -> Result<(i64, i64, bool), &'static str> {
     const SHAPE: &str = "a malformed revision";
-    /// No transaction has so many. A checkpoint reserves higher sub-revisions for packed keys.
+    /// No transaction has this many changes. Quorra's checkpoints use higher sub-revisions internally.
     const CHANGES_MAX: i64 = 1 << 30;
     let (main, rest) = key.split_first_chunk().ok_or(SHAPE)?;
     let rest = rest.strip_prefix(b"_").ok_or(SHAPE)?;

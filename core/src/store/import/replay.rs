@@ -171,7 +171,8 @@ impl<'a> Replay<'a> {
         self.run(admission, |store| drop(store.revoke(id, None, WorkId(0))))
     }
 
-    /// Runs a change of keys to its end. The release only matters if keys do change.
+    /// Applies a change completely, unless it is rejected. `DependsOnRelease` is an error only if keys
+    /// change, because otherwise all releases end in the same state.
     fn run(
         &mut self,
         admission: Admission,

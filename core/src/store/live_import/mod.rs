@@ -1,14 +1,19 @@
 //! The replicated state of a live import from etcd, and the commands that advance it.
 //!
+//! A live import copies a running etcd cluster, the *source*, into this one. It loads a snapshot, starting
+//! with the *base* (the keys that were alive at its oldest revision), and then follows new writes. To finish,
+//! the leader *fences* the source: it raises a CORRUPT alarm there, so that the source rejects writes. The
+//! *switch* then makes this cluster writable. To *release* the source is to disarm that alarm.
+//!
 //! ```text
 //! Loading --> Following --> Finishing --> Finished
 //!    ^  <--------+ ^            |
 //!    |             +------- Releasing --> Aborted
 //! ```
 //!
-//! The leader's driver talks to the source and proposes [`Step`]s. Every step names the number of
-//! steps before it, so a repeated one or one from a former leader changes nothing, and a new leader
-//! continues from this state alone.
+//! A task on the leader, the *driver*, talks to the source and proposes [`Step`]s. Every step names the
+//! number of steps before it, so a repeated step or one from a former leader changes nothing, and a new
+//! leader continues from this state alone.
 //!
 //! **There are never two writable stores.** Clients cannot write here before `Finished`. The source
 //! is fenced only in `Finishing`, and `Finished` is only reached from there. It is released only in
@@ -81,7 +86,8 @@ pub struct Origin {
     pub endpoints: String,
     /// Its cluster ID. Zero until the first snapshot.
     pub cluster: u64,
-    /// What is not imported, and then further notes of the driver, one on each line. May be empty.
+    /// Warnings for the operator, one per line: first about data that is not imported, then others. May be
+    /// empty.
     pub warning: String,
 }
 
@@ -104,7 +110,7 @@ pub struct Progress {
     pub problem: String,
     /// Why the last `finish` has failed. Empty unless it has.
     pub failure: String,
-    /// From the fence until the switch was proposed, in milliseconds.
+    /// How long writes were paused: from fencing the source until the switch was proposed, in milliseconds.
     pub pause_millis: u64,
 }
 
@@ -121,12 +127,14 @@ pub enum Command {
     Problem(String),
     /// A step, and how many came before it.
     Step(u64, Step),
-    /// Closes an unused cluster for writes, and begins an import with this random ID. An import without
-    /// an ID takes it, unless it may have a fence.
+    /// Begins an import with this random ID in an unused cluster, which then rejects client writes.
+    ///
+    /// An import begun by `Open` adopts the ID, unless the source may be fenced: fences are derived from the
+    /// ID.
     Begin(u64),
     /// A linearizable read waits until the import has caught up: see [`SourceWatch::reads_wanted`].
     WantReads(u64),
-    /// The import has caught up since the request with this number was applied.
+    /// The import has caught up with the source since the `WantReads` with this number was applied.
     ServeReads(u64),
     /// Records the result of a check of the source.
     Observed(Box<Observation>),
@@ -228,7 +236,7 @@ impl State {
         self.live_import().is_some_and(|import| import.phase != Phase::Finished)
     }
 
-    /// Makes the copy of an unfinished import an ordinary state, so that it can be restored.
+    /// Forgets the import but keeps the copied data, so that a cluster restored from this state is writable.
     pub fn detach_import(&mut self) {
         let metadata = self.metadata_mut();
         (metadata.live_import, metadata.source_watch) = (None, None);
@@ -245,7 +253,7 @@ impl State {
         is_empty && self.v3_auth().is_new() && self.live_import().is_none()
     }
 
-    /// A command that does not fit the phase changes nothing.
+    /// Applies an import command. One that is not valid in the current phase changes nothing.
     pub(super) fn advance_import(&mut self, command: Command) {
         let begins = match command {
             Command::Open => self.is_v3_unused(),

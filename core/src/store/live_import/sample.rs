@@ -1,7 +1,8 @@
-//! Distinguishes the source from a cluster that has its address and cluster ID, but another history.
+//! Detects whether the *source* of a live import (the etcd cluster being copied) was replaced by a cluster
+//! with the same address and cluster ID, but different data.
 //!
-//! etcd derives its cluster ID from its flags, so a wiped or restored cluster keeps it. Its revision can
-//! also grow past the copy's. So some keys of the copy are compared with those of the source.
+//! etcd derives its cluster ID from its flags, so a wiped or restored cluster keeps it. Its revision can also
+//! grow past that of the imported copy. So a *sample* of the copy's keys is compared with the source.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -36,7 +37,7 @@ pub enum Lineage {
     Same,
     /// It contradicts the sample.
     Different,
-    /// It is compacted, and none of the sample's keys is left.
+    /// The store has compacted the sample's revision, and none of the sample's keys is left to compare.
     Unknown,
 }
 

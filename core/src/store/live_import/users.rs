@@ -1,8 +1,8 @@
-//! The users and roles of an import, which follow the source in two ways.
+//! The users and roles that a live import copies from its *source*, a running etcd cluster.
 //!
-//! RPCs list everything but password hashes, and are cheap. A snapshot has the hashes too. The auth
-//! revision of the copy is that of its last snapshot, so it differs from the source's for as long as
-//! a hash may be outdated.
+//! They are read in two ways. The source's auth RPCs are cheap, but omit password hashes. A snapshot of the
+//! source has the hashes too. The copy keeps the auth revision of its last snapshot, so its revision differs
+//! from the source's for as long as a hash may be outdated.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -82,7 +82,7 @@ impl Users {
     /// Whether they come from a snapshot at this auth revision of the source.
     #[must_use]
     pub fn are_from_revision(&self, revision: u64) -> bool {
-        // `following` may have raised the revision to this one.
+        // `FIRST_CHANGE` proves nothing if there are users, because `following` sets it without a snapshot.
         self.revision == revision && !(revision == FIRST_CHANGE && self.has_users)
     }
 

@@ -1,5 +1,9 @@
 //! The part of an import's replicated state that needs format level 3: its random ID, and what the
 //! leader has seen of the source.
+//!
+//! A live import copies a running etcd cluster, the *source*. To finish, the leader *fences* the source with
+//! a CORRUPT alarm, which makes it reject writes. The *switch* then makes this cluster writable. The *watch*
+//! is not an etcd watch: it is the leader's repeated check of the source after the import has ended.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -31,9 +35,10 @@ pub struct SourceWatch {
     pub contact: Contact,
     /// The operator has ended the watch.
     pub is_ended: bool,
-    /// The keys are only a part of a snapshot of the source.
+    /// A snapshot of the source is not completely loaded, so this cluster has only some of the keys.
     pub is_partial: bool,
-    /// The revision of the last complete copy that a snapshot has replaced. Zero if there was none.
+    /// The revision that the last complete copy had when it was discarded to load a new snapshot. Zero if
+    /// that has never happened.
     pub replaced_revision: i64,
 }
 
@@ -41,7 +46,7 @@ pub struct SourceWatch {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Observation {
-    /// Why the fence could not be checked. Empty if it is as it should be.
+    /// Why the fence could not be verified. Empty if it was found in the expected state.
     pub unverified: String,
     /// The source's Raft index at some time before the switch. Zero until the first snapshot.
     pub raft_index: u64,
@@ -55,7 +60,7 @@ pub struct Observation {
     pub has_other_fence: bool,
     /// How many revisions the source has made since the switch.
     pub slipped_revisions: i64,
-    /// The first keys that they changed.
+    /// The first few keys that were changed at the source after the switch.
     pub slipped_keys: Vec<Bytes>,
     /// The first leases that were renewed at the source, and have not expired there.
     pub renewed_leases: Vec<LeaseId>,
@@ -73,8 +78,10 @@ impl Observation {
         self.unverified == Self::SOURCE_STOPPED
     }
 
-    /// Whether a cluster with this revision, and with this Raft index after it, cannot have the source's
-    /// log. Every revision takes an entry, and a restore keeps or raises the revision but begins a new log.
+    /// Whether a cluster that reports `revision`, and then `raft_index`, cannot be the source.
+    ///
+    /// Every revision takes a log entry, so the source's Raft index grows at least as fast as its revision. A
+    /// restored cluster breaks that rule: it keeps or raises the revision, but begins a new log.
     #[must_use]
     pub fn rules_out(&self, revision: i64, raft_index: u64) -> bool {
         let revisions = revision.saturating_sub(self.revision).max(0).unsigned_abs();
@@ -88,16 +95,17 @@ pub enum Contact {
     /// It has answered within the last seconds.
     #[default]
     Answering,
-    /// It may still be renewing leases, so imported leases do not expire.
+    /// The source does not respond. Clients may still be renewing leases there, so imported leases do not
+    /// expire.
     Silent,
-    /// It has been silent for the whole grace time, and leases expire again.
+    /// The source has not responded for the whole grace period, so imported leases expire again.
     Lost,
 }
 
 /// The member IDs of the CORRUPT alarms that an import has used as fences, one for each attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fences {
-    /// The import's random ID. Without one, the ID of its cluster.
+    /// The import's random ID or, if it has none, the ID of the importing cluster.
     seed: u64,
     first: u64,
     last: u64,
@@ -110,7 +118,8 @@ impl Fences {
         let last = progress.attempts;
         match watch {
             Some(watch) => Self { seed: watch.id, first: 1, last },
-            // Another import with the same flags has the same IDs, so earlier ones are not claimed.
+            // Another cluster started with the same flags would derive the same fence IDs. So only the last
+            // attempt's fence is treated as this import's.
             None => Self { seed: own_cluster, first: last.max(1), last },
         }
     }
@@ -143,7 +152,7 @@ impl State {
         self.metadata().source_watch.as_deref()
     }
 
-    /// Whether an import has loaded only a part of the keys. Without an ID, only its phase says so.
+    /// Whether an import has loaded only some of the keys. Without a `SourceWatch`, the phase decides.
     #[must_use]
     pub fn has_partial_import(&self) -> bool {
         match self.source_watch() {

@@ -26,8 +26,8 @@ impl State {
     pub(super) fn judge(&self, body: &Body, user: &Bytes) -> Result<(), Outcome> {
         match body.guard() {
             Guard::V2Keys(write) if !Bug::UnjudgedWrite.is_planted() => {
-                // A write proposed while authentication was disabled has no claim. If authentication is
-                // enabled by now, the write gets the guest role's permissions.
+                // A write proposed while authentication was disabled names no caller (has no `Claim`). If
+                // authentication is enabled by now, the write gets the guest role's permissions.
                 let claim = Claim::decode(user);
                 let judged = self.v2.authorize(claim.as_ref(), write.path(), Access::Write);
                 judged.map_err(|error| Outcome::V2(Err(error)))

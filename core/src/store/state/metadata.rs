@@ -2,6 +2,10 @@
 //!
 //! The hash, the checkpoint writer, a restore and the comparison each destructure it without `..`, so a
 //! new field does not compile until all four say what becomes of it.
+//!
+//! *Level* means format level: the cluster-wide version of the data formats. A *history* is a cluster's log
+//! since its bootstrap, restore or `--force-new-cluster`, and its *parent* is the history that it came from.
+//! An *incarnation* is one run of a member's process.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -36,7 +40,8 @@ pub(in crate::store) struct ClusterMetadata {
     /// The timestamp of the newest command. A new leader continues the cluster's time from it.
     pub(in crate::store) stamp: WallTime,
     pub(in crate::store) cluster_key: Option<PeerKey>,
-    /// Stored in a checkpoint chunk of its own, from level 3 on. No part of the hash.
+    /// The parent history. Stored in a checkpoint chunk of its own, from level 3 on. Not part of the state
+    /// hash.
     pub(in crate::store) lineage: Option<Lineage>,
     /// Stored like the lineage.
     pub(in crate::store) backup: Option<Box<backup_record::Record>>,
@@ -56,7 +61,8 @@ pub(in crate::store) struct ClusterMetadata {
     pub(in crate::store) is_v2_closed: bool,
     /// Stored in a checkpoint chunk of its own.
     pub(in crate::store) live_import: Option<Progress>,
-    /// Only with `live_import`. A restored cluster has none, so it never fences anything.
+    /// What the leader has seen of the etcd cluster that `live_import` copies. A restore drops it, so that a
+    /// restored cluster never blocks writes to that etcd.
     pub(in crate::store) source_watch: Option<Rc<SourceWatch>>,
     /// Stored in a checkpoint chunk of its own, from level 4 on. No part of the hash.
     pub(in crate::store) term_marks: TermMarks,
@@ -132,8 +138,8 @@ impl State {
         Some(History { id, parent: lineage.map(|it| it.parent) })
     }
 
-    /// The parent, if this history was restored from its continuous backup. A snapshot file names no
-    /// log entry.
+    /// The parent history, if this one was restored from the parent's continuous backup. None after a restore
+    /// from a snapshot file, which records the parent's index as zero.
     #[must_use]
     pub fn backed_up_parent(&self) -> Option<crate::history::Fork> {
         let lineage = self.metadata.lineage.filter(|it| it.forced.is_none())?;
@@ -162,7 +168,7 @@ impl State {
         &self.metadata.term_marks
     }
 
-    /// The stamp of the newest command.
+    /// The leader's timestamp in the newest command.
     #[must_use]
     pub fn stamp(&self) -> WallTime {
         self.metadata.stamp
@@ -200,7 +206,7 @@ impl ClusterMetadata {
             downgrade.hash(),
             live_import.as_ref().map_or(0, Progress::hash)
                 ^ source_watch.as_deref().map_or(0, SourceWatch::hash),
-            // Zero at level 1, where members of 0.1.0 compare this hash with theirs.
+            // Zero at level 1, so that the hash matches that of members running 0.1.0, which has no levels.
             u64::from(level.number() - 1),
         ];
         parts.into_iter().fold(0, u64::wrapping_add)

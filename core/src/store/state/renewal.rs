@@ -1,4 +1,7 @@
 //! Turns a state from a backup into the first state of a new cluster.
+//!
+//! A *history* is a cluster's log since its bootstrap, restore or `--force-new-cluster`. Each of the last two
+//! begins a new history, and records the old one as its *parent*.
 
 use super::{ClusterMetadata, State};
 use crate::format::Level;
@@ -74,8 +77,8 @@ impl State {
         self.metadata = kept;
     }
 
-    /// Makes a later revision the current one, and compacts the history at it. The v3 keys are those of
-    /// the revision `kept`. False if the revision is not later, or too large.
+    /// Advances the v3 store to `revision` and compacts it there, with the keys as they were at revision
+    /// `kept`. Returns false if `revision` is not above the current one, or is too large.
     #[must_use]
     pub fn skip_to_revision(&mut self, revision: i64, kept: i64) -> bool {
         self.finish_work();

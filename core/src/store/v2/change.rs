@@ -16,7 +16,7 @@ use crate::time::WallTime;
 /// TTL whose nanoseconds overflow.
 const EXPIRATION_MIN: WallTime = WallTime(946_684_800_000_000_000);
 
-/// A store and the leader's stamp of the command.
+/// Applies one write to a store. `stamp` is the time that the leader put in the command.
 ///
 /// # Invariants
 /// - A write is rejected before it modifies anything, or not at all.

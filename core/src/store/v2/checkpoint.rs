@@ -186,12 +186,13 @@ impl Loader {
         Ok(())
     }
 
-    /// Whether all users and roles were read: something has followed them, or nothing ever changed.
+    /// Whether all users and roles were read. They precede the event history, so this is true once a history
+    /// slot was read, or if the store was never changed.
     pub(in crate::store) fn has_all_users(&self) -> bool {
         self.tree.is_some() && (self.last_slot.is_some() || self.index == 0)
     }
 
-    /// The store without its past events, although items may be missing.
+    /// Like `finish`, for a damaged checkpoint: tolerates missing items, and drops the event history.
     pub(in crate::store) fn finish_partial(self) -> Result<Store, DecodeError> {
         let mut history = History::default();
         if self.index > 0 {

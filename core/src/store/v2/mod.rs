@@ -97,7 +97,7 @@ impl Store {
         Self::loaded(0, Tree::new(), History::default(), Auth::default())
     }
 
-    /// Only the index, the users and the roles.
+    /// A copy of the store with only its index, users and roles.
     pub(super) fn without_nodes(&self) -> Self {
         Self::loaded(self.index, Tree::new(), History::default(), self.auth.clone())
     }
@@ -183,8 +183,8 @@ impl Store {
         self.touch()
     }
 
-    /// How many writes have changed keys. Restarts and membership changes take indexes too, and count
-    /// once they have left the event history.
+    /// An upper bound on the writes that have changed keys. Restarts and membership changes take indexes too,
+    /// and can be subtracted only while they are still in the event history.
     pub(crate) fn key_writes(&self) -> u64 {
         self.index.saturating_sub(self.history.empty_slots())
     }

@@ -17,7 +17,8 @@ pub struct Condition {
     pub index: Option<u64>,
 }
 
-/// A change of the v2 store that goes through the log. A TTL is in seconds from the leader's stamp.
+/// A change of the v2 store that goes through the log. A TTL counts in seconds from the timestamp that the
+/// leader puts in the command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
     /// Creates or replaces.

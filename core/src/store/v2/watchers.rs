@@ -57,7 +57,7 @@ struct Watcher {
     path: Rc<[u8]>,
     recursive: bool,
     stream: bool,
-    /// None if the watch was opened without a claim. It then has the guest role.
+    /// None if the watch was opened without credentials. It then has the guest role.
     reader: Option<Box<Reader>>,
     /// The user has lost read permission. The only remaining output is `Heard::Denied`.
     denied: bool,

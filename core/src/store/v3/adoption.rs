@@ -37,12 +37,12 @@ pub struct Pair {
     pub version: i64,
     /// Zero for none.
     pub lease: i64,
-    /// Only in the base: how many changes its revision had made before it.
+    /// The sub-revision: the number of earlier changes in the same revision. Set only for keys of the base.
     pub sub: u32,
 }
 
 impl Pair {
-    /// See [`Record::placeholder`].
+    /// A valueless stand-in for a compacted version that a tombstone deletes: see [`Record::placeholder`].
     pub(in crate::store) fn placeholder(key: Bytes, revision: i64, sub: u32) -> Self {
         let (create_revision, mod_revision, version) = (revision, revision, PLACEHOLDER_VERSION);
         Self { key, create_revision, mod_revision, version, sub, ..Self::default() }
@@ -77,12 +77,14 @@ impl Store {
         !(self.is_written_down || self.has_work() || self.is_compacting())
     }
 
-    /// The sum of [`Pair::content_hash`] over the live keys. An import leaves no removal pending.
+    /// The sum of [`Pair::content_hash`] over the live keys. It is exact during an import, whose deletions
+    /// are never left to finish in the background.
     pub(crate) fn keys_hash(&self) -> u64 {
         self.content.live_hash
     }
 
-    /// An empty store that was compacted at its revision, unless that is 1.
+    /// An empty store at `revision`, and compacted there unless it is 1. None if the revision is out of
+    /// range.
     pub(in crate::store) fn starting_at(revision: i64, slice_keys: usize) -> Option<Self> {
         let mut store = Self::new(slice_keys);
         if (2..REVISION_MAX).contains(&revision) {
@@ -107,8 +109,11 @@ impl Store {
             .filter_map(move |(key, versions)| content.alive(key.key(), versions, at))
     }
 
-    /// The leases, and the keys of `kept` whose lease still exists, in a store that was compacted at a
-    /// later revision. None if that is out of range. No work may be unfinished.
+    /// A new store that is compacted at `revision`, with this store's leases and its keys as of revision
+    /// `kept`.
+    ///
+    /// Keys whose lease no longer exists are left out. Returns None if `revision` is too large, or not above
+    /// the current one. All background work must be finished.
     pub(in crate::store) fn skipped_to(&self, revision: i64, kept: i64) -> Option<Self> {
         let mut store =
             Self::starting_at(revision, self.slice_keys).filter(|_| revision > self.revision())?;
@@ -128,8 +133,8 @@ impl Store {
 
     /// Adds keys to the base, in the order of their revisions.
     pub(in crate::store) fn adopt_base(&mut self, pairs: &[Pair]) -> Result<(), &'static str> {
-        // Invalidate pins and kept revisions, or a snapshot download or a watch would see older revisions
-        // change.
+        // This changes old revisions, so invalidate the `Pin` of each snapshot download and the
+        // `KeptRevision` of each watch, which rely on them.
         (self.pins, self.identity) = (Pins::default(), Rc::default());
         self.visit(pairs.len());
         pairs.iter().try_for_each(|pair| {

@@ -4,6 +4,9 @@
 //! written to a block never changes, and the block is freed with the last handle to one of its records.
 //! Module `relocation` moves the survivors out of sparse blocks.
 //!
+//! A block's bytes are *live* if their record is still in the store's history, and otherwise *dead*. When a
+//! checkpoint is loaded, the buffers that it was read into can be *adopted* as blocks, which saves a copy.
+//!
 //! Where a record lies differs between members, and affects no response, size or hash.
 
 use alloc::rc::{Rc, Weak};
@@ -37,7 +40,8 @@ struct Sizes {
 impl Sizes {
     const FULL: Self = Self { block: 2 << 20, inline_max: INLINE_BYTES_MAX, packed_max: 128 << 10 };
 
-    /// Blocks shrink with the slices, so that a simulation fills many of them with little data.
+    /// The sizes for a store that visits `slice_keys` keys per step of background work. The simulator sets
+    /// that low, and gets small blocks, so that it fills many with little data.
     fn of(slice_keys: usize) -> Self {
         if slice_keys >= SLICE_KEYS {
             return Self::FULL;
@@ -70,7 +74,7 @@ impl Block {
         self.usage.filled.get() - self.live()
     }
 
-    /// Moves it to `full`, and leaves a new one.
+    /// Moves this block to `full` unless it is empty, and replaces it with a new one.
     fn close(&mut self, full: &mut Vec<Self>) {
         let mut block = core::mem::take(self);
         block.records.shrink_to_fit();
@@ -127,7 +131,7 @@ pub(super) struct Arena {
     pub(super) moves: u64,
 }
 
-// Its shared cells are only counts, which no response depends on.
+// A panic cannot leave harmful state: the shared cells hold only counts, which no response depends on.
 impl RefUnwindSafe for Arena {}
 impl UnwindSafe for Arena {}
 
@@ -200,7 +204,7 @@ impl Arena {
         let dead_max = self.full.iter().map(Block::live).sum::<usize>() / LIVE_PER_DEAD;
         let mut dead: usize = self.full.iter().map(Block::dead).sum();
         let chosen = self.full.iter().take_while(|block| {
-            // Moving less than it frees is always worth it.
+            // A block that is mostly dead is always chosen, because emptying it frees more than it copies.
             let is_chosen = dead > dead_max || block.dead() > block.live();
             dead -= block.dead();
             is_chosen

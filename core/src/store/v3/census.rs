@@ -3,6 +3,8 @@
 //!
 //! Nearly every change is a put and the first of its revision, and takes one bit in a bitmap. The others go
 //! into a map.
+//!
+//! A *place* is a main revision and a sub-revision. A *removal* is one operation that deletes keys.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;

@@ -11,7 +11,8 @@ use super::history::{Slot, Tombstones};
 use super::key_index::contains;
 use super::{Authorship, Interval, Record, Revision, Store};
 
-/// The most changes that [`Store::first_unread`] examines in its quick check and, below, in its search.
+/// The most changes that [`Store::first_unread`] examines in its quick check. `HIT_VISITS_MAX` is the limit
+/// for the search that follows.
 const QUICK_SLOTS_MAX: usize = 4;
 const HIT_VISITS_MAX: usize = 64;
 
@@ -88,8 +89,9 @@ impl Store {
         Reached::Nothing(from.max(shown + 1))
     }
 
-    /// Checks a hit, which only says that an interval may have changed from this revision on. Returns
-    /// where its watcher has to read, or none if a short search shows that nothing has changed.
+    /// Checks a *hit*: a notification that an interval may have changed at or after revision `from`.
+    ///
+    /// Returns the revision from which its watcher has to read, or None if a short search finds no change.
     #[must_use]
     pub fn first_unread(&self, interval: &Interval, from: i64) -> Option<i64> {
         let shown = self.shown_revision();
@@ -108,7 +110,7 @@ impl Store {
 
     /// A change of a key in the first revision that has one, from `from` on.
     fn change_of(&self, key: &[u8], from: i64) -> Option<Revision> {
-        // The index lacks packed tombstones.
+        // Keys deleted at the compacted revision may be gone from the index, so look in the history first.
         if from == self.content.compaction.target()
             && let Some(place) = self.content.history.deletion_of(key, from)
         {
@@ -150,8 +152,8 @@ impl Store {
         changes_in(self.content.history.slots_of(revision), interval, filter, revision, told)
     }
 
-    /// Frees the records that were created for reading the deletions of the compacted revision. It costs
-    /// no more than those reads, and nothing without them.
+    /// Frees the temporary records that were created for watchers to read the deletions of the compacted
+    /// revision. This is cheap to call if there were no such reads.
     pub fn clear_read_cache(&mut self) {
         self.content.compaction.clear_cache(&mut self.content.history);
     }

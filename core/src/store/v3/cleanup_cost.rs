@@ -1,13 +1,16 @@
 //! An upper estimate of the additional memory that it takes to delete and compact everything, to verify
 //! a checkpoint, or to load one. Freed records are not subtracted, because their pages may stay resident
 //! until the cleanup is over.
+//!
+//! A *placeholder* is a record without a value. It holds the key of a tombstone at the compacted revision.
 
 use core::ops::{AddAssign, SubAssign};
 
 use super::history::Slot;
 use super::{Record, Store};
 
-/// A tombstone in the index and in the history, and either a placeholder or a revision of its own.
+/// The memory to delete one key: a tombstone in the index and in the history, and either a placeholder or a
+/// revision of its own.
 const KEY_BYTES: u64 = 136;
 /// What a version takes in addition while a checkpoint is loaded, or once its revision is compacted.
 const VERSION_BYTES: u64 = 24;

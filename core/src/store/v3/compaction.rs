@@ -9,8 +9,9 @@
 //! b    put 4, put 8                        keeps both: whoever reads at 6 sees 4
 //! ```
 //!
-//! A key that was deleted at the compacted revision itself keeps its tombstone. From format level 2 on, its
-//! value is dropped, and a removal of several keys is packed (`history::packing`).
+//! A key that was deleted at the compacted revision itself keeps its tombstone, because a watch may start
+//! there. From format level 2 on, its value is dropped. A *removal* (one delete operation) of several keys is
+//! then also *packed*: its keys leave the index, and are kept only as a compact list (`history::packing`).
 //!
 //! **Invariant**: nothing that is still being read is freed. A sweep begins only after the work that predates
 //! the compaction has finished: reads of older revisions, removals, and a checkpoint.
@@ -42,7 +43,7 @@ pub(super) struct Compaction {
     sweep: Option<Sweep>,
     /// Whether the values that were deleted at the compacted revision are dropped.
     drops_values: bool,
-    /// The last sweep kept such values, so it has to be repeated.
+    /// The last sweep ran without `drops_values` and may have kept deleted values, so it has to be repeated.
     repeats: bool,
     /// A watcher may have read packed keys, which fills their cache.
     was_read: AssertUnwindSafe<Cell<bool>>,
@@ -60,8 +61,8 @@ struct Sweep {
 }
 
 impl Sweep {
-    /// Packs the first two changes of a swept key, if the second is such a removal. Returns whether the key has
-    /// later changes, or none if it is not packed.
+    /// Packs a swept key's oldest version and its tombstone, if that belongs to a removal in `packing`.
+    /// Returns whether the key has later changes, or None if nothing was packed.
     fn pack(
         &mut self,
         key: &mut Record,
@@ -186,7 +187,8 @@ impl Compaction {
                 let left = if fate == Fate::Gone { 0 } else { versions.len() };
                 statistics.versions_compacted += (before - left) as u64;
                 is_cut |= fate == Fate::Cut;
-                // Keys must be packed in order, and a page that was cut is swept again.
+                // Keys must be packed in order. Once the budget has run out on one key, the page will be
+                // swept again, so its later keys wait until then.
                 if fate == Fate::Kept && self.drops_values && !is_cut {
                     if let Some(has_later) = sweep.pack(key, versions, history) {
                         *keys = keys.saturating_sub(1 + key.key().len() / BYTES_PER_KEY);

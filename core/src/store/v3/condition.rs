@@ -20,7 +20,7 @@ const VALUE_BYTES_MAX: usize = 4 << 10;
 const SKIP_KEYS: usize = 8;
 
 /// The zone map that the conditions of one transaction share, since they all read the same state. It is keyed
-/// by the compared field and the place of each zone's first version.
+/// by the compared field and the revision of each zone's first version.
 #[derive(Debug, Default)]
 pub(super) struct Zones(BTreeMap<(Field, Revision), Zone>);
 

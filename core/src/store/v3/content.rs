@@ -1,4 +1,9 @@
 //! The store's data: the history and the key index, which are updated together.
+//!
+//! The *place* of a change is its `Revision`: the main revision and the operation within it. A *removal* is
+//! one operation that deletes keys. It is *pending* if it has taken effect, but has not written all its
+//! tombstones yet. A *sweep* frees compacted versions, and may *pack* tombstones, which takes them out of the
+//! index. A parameter `keys` is the number of keys that the call may still visit.
 
 use alloc::vec::Vec;
 
@@ -16,8 +21,8 @@ use super::watch_index::WatchIndex;
 use super::{Authorship, Interval, LeaseId, Put, Record, Revision};
 use crate::store::hash;
 
-/// At least this many page counts can be read in the time of visiting one key. A count is stored in the page,
-/// whereas a key's version is a cache miss.
+/// Reading the key counts of this many index pages takes no longer than visiting one key. A count is stored
+/// in the page, whereas a key's version is a cache miss.
 const PAGES_PER_KEY: usize = 64;
 
 /// The data of the store.
@@ -297,7 +302,8 @@ impl Ending<'_> {
         assert!(changes.newest() == newest, "a newer put has made the tombstone already");
         *self.live_hash = self.live_hash.wrapping_sub(record.hash());
         self.leases.detach(record);
-        // As a put does, it makes the tombstone of an earlier removal. Later ones can then skip the key.
+        // An earlier pending removal has already deleted this key. Write the tombstone on its behalf, as
+        // `put` does, so that later removals can skip the key.
         if let Some(earlier) = self.removals.ending(key.key(), newest, place) {
             return changes.end(earlier);
         }

@@ -85,7 +85,8 @@ impl Decision {
         }
     }
 
-    /// The same for a transaction that only reads. Compactions can be applied before it is decided.
+    /// Like `new`, for a read-only transaction. It does not block writes, so a compaction can be applied
+    /// while its conditions are evaluated.
     pub(super) fn of_reads(txn: &Txn, at: Revision, compact_revision: i64) -> Self {
         Self { oldest_read: oldest_read(txn, compact_revision), ..Self::new(txn.clone(), at) }
     }

@@ -1,4 +1,8 @@
-//! Allocates small records and the key index again: see [`crate::store::fragmentation`].
+//! Copies small records and the key index to new allocations, so that the allocator can release sparsely used
+//! pages: see [`crate::store::fragmentation`].
+//!
+//! A *pass* visits all keys, in short *slices*. A parameter `keys` is the number of keys that the call may
+//! still visit.
 
 use alloc::vec::Vec;
 
@@ -18,7 +22,8 @@ pub(super) struct Defragmentation {
 }
 
 impl Content {
-    /// A pending removal has handles that cannot be replaced, and a sweep is about to free more.
+    /// Whether a pass has work to do now. It waits for unfinished deletions, whose references to records
+    /// cannot be replaced, and for a running compaction, which is about to free more.
     pub(super) fn can_defragment(&self) -> bool {
         self.defragmentation.passes.has_work()
             && self.removals.is_empty()

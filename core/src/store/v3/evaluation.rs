@@ -5,6 +5,10 @@
 //! effect takes no revision. Only this planning can block later writes, and only if a condition or a removal
 //! examines many keys. The rest is executed at once, except for long reads and removals, which become
 //! [`Task`]s.
+//!
+//! Tasks run in *slices* of a bounded number of keys, and each fills a *hole*: a missing part of the
+//! response. A *removal* is one operation that deletes keys. The *place* of a change is its `Revision`: the
+//! main revision and the operation within it.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

@@ -1,4 +1,5 @@
-//! Decodes one block of a [snapshot](super::Snapshot) without the blocks before it, for a salvage.
+//! Decodes one block of a [snapshot](super::Snapshot) without the blocks before it, to recover data from a
+//! damaged file.
 
 use alloc::vec::Vec;
 
@@ -8,7 +9,8 @@ use super::record::validated;
 use super::{Lease, LeaseId, Pair, Record};
 use crate::codec::{DecodeError, Reader};
 
-/// The last change of each key. The key is empty for a deletion that only continues the previous block.
+/// The last change of each key in the block. If the block only has the tombstone of a key that began in the
+/// previous block, that pair's key is empty, because tombstones do not store keys.
 pub(in crate::store) fn last_changes(
     items: &mut Reader,
     version: u8,

@@ -16,7 +16,8 @@ pub struct Hashed {
     pub compact_revision: i64,
 }
 
-/// The hashes taken at recent compactions, before the sweep, so that members can compare them later.
+/// The hashes taken at recent compactions, before any version was freed, so that members can compare them
+/// later.
 #[derive(Debug, Default)]
 pub(super) struct Remembered {
     hashes: VecDeque<Hashed>,

@@ -101,7 +101,7 @@ impl Hashing {
         if let Some(large) = record.large().filter(|_| !value.is_empty()) {
             pending.put_byte(5 << 3 | 2);
             pending.put_count(value.len());
-            // A client that asks for the hash is looking for corruption, so its request reads the bytes.
+            // A client that requests the hash is looking for corruption, so do not use the cached CRC for it.
             let (checksum, bytes) =
                 if self.is_remembered { large.value_crc() } else { (crc32c(value), value.len()) };
             self.digest = crc::combine(crc32c_append(self.digest, pending), checksum, value.len());

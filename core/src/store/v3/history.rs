@@ -9,8 +9,10 @@
 //! starts   0        1                         3
 //! ```
 //!
-//! Compaction leaves few of the older changes. Those are taken out of their chunks, which go, and
-//! lie in `remains`.
+//! A *slot* holds what one operation changed: a put, or a *removal* of any number of keys. The *place* of a
+//! change is its `Revision`: the main revision and the operation within it.
+//!
+//! Few changes survive in compacted revisions. They are moved to `remains`, and their chunks are freed.
 
 mod packed_keys;
 mod packing;
@@ -55,7 +57,7 @@ pub(super) struct Removed {
 
 #[derive(Debug, Default)]
 struct Chunk {
-    /// For each main revision of the chunk the place of its first slot.
+    /// For each main revision of the chunk, the index in `slots` of its first slot.
     starts: Vec<u32>,
     slots: Blocks<Slot>,
 }
@@ -130,7 +132,7 @@ impl History {
         self.versions -= versions;
     }
 
-    /// Counts one revision less, which only a planted bug does.
+    /// Decrements the revision. Only used by a bug that the simulator injects to test its checkers.
     pub(super) fn forget_revision(&mut self) {
         self.revision -= 1;
     }
@@ -162,8 +164,8 @@ impl History {
         Revision { main, sub: end - start }
     }
 
-    /// Adds a version to what a compaction has left. False unless the history has nothing else, and
-    /// the place follows all others.
+    /// Appends a version to the settled revisions. Returns false, and adds nothing, unless all revisions are
+    /// settled and `place` is within them and after every existing change.
     pub(super) fn push_settled(&mut self, place: Revision, record: &Record) -> bool {
         let fits = self.settled == self.revision
             && (2..=self.settled).contains(&place.main)
@@ -300,13 +302,12 @@ impl History {
         self.chunk_mut(place.main).slots[at] = Slot::Put(self.forgotten.clone());
     }
 
-    /// Main revisions up to here are settled: checkpoints name their changes by
-    /// [`Self::changes_before`].
+    /// The newest settled revision. Up to it, checkpoints store [`Self::changes_before`] as the sub-revision.
     pub(super) fn settled(&self) -> i64 {
         self.settled
     }
 
-    /// How many changes the transaction had made before this one, which is settled.
+    /// The number of earlier changes in the same transaction. `place` must be in a settled revision.
     pub(super) fn changes_before(&self, place: Revision) -> u32 {
         self.remains.changes_before(place)
     }
@@ -475,7 +476,8 @@ pub(super) struct Founding {
 }
 
 impl Founding {
-    /// Every revision above `swept` must have a change in `placed`.
+    /// `swept` is the revision up to which compaction has freed versions. Every later revision must have a
+    /// change in `placed`.
     pub(super) fn new(placed: Placed, swept: i64) -> Self {
         // The first revision is that of an empty store.
         let history = History::starting_at(swept.max(1));
@@ -551,8 +553,8 @@ pub(super) fn offset(main: i64) -> usize {
 
 fn slot_bytes(slot: &Slot) -> u64 {
     match slot {
-        // A placeholder only holds the key of a tombstone. If it counted for more, deleting and compacting
-        // small values would not get the store below its quota.
+        // This record has no value, and at most holds the key of a tombstone. If it counted for more,
+        // deleting and compacting small values would not get the store below its quota.
         Slot::Put(record) if !record.is_real() => record.key().len() as u64,
         Slot::Put(record) => (record.encoded_bytes() + VERSION_OVERHEAD_BYTES) as u64,
         Slot::Removal(removed) => removed.ended.bytes() as u64,

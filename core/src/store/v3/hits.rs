@@ -55,8 +55,10 @@ impl<K: Ord> Struck<K> {
         self.since.remove(interval);
     }
 
-    /// Calls `tell` for each interval that has changed up to `complete`, with its revision and whether it
-    /// stays marked, which it does if `newest` is beyond `complete`.
+    /// Calls `tell` for each interval that has changed at or before revision `complete`.
+    ///
+    /// `tell` also gets the first revision that may have changed, and whether the interval stays marked. It
+    /// does if the store's revision, `newest`, is above `complete`.
     pub(super) fn take(&mut self, complete: i64, newest: i64, mut tell: impl FnMut(&K, i64, bool)) {
         if self.oldest > complete {
             return;

@@ -36,8 +36,8 @@ pub struct Import {
     orphans: u64,
 }
 
-/// A run of consecutive tombstones. etcd counts each as a change. Here they become one removal, however many
-/// keys it deletes, and the bounds on the work of a step rely on that.
+/// A run of consecutive tombstones. etcd counts each as a change. Here they become one delete operation,
+/// because code that limits its work per step expects few operations in a revision.
 #[derive(Debug)]
 struct Removal {
     place: Revision,
@@ -52,7 +52,7 @@ struct Key {
     versions: Versions,
     /// The newest version, even if it was deleted.
     record: Record,
-    /// The place of the newest version, unless it was deleted.
+    /// The revision of the newest version, unless it was deleted.
     alive: Option<Revision>,
 }
 
@@ -182,8 +182,10 @@ impl Import {
         Ok(())
     }
 
-    /// etcd keeps a tombstone at the compacted revision, so that a watch that starts there gets the
-    /// event, but not the version before it. Here every tombstone needs a version to end.
+    /// Adds a dummy version for a tombstone to delete, since every tombstone here needs one.
+    ///
+    /// etcd keeps a tombstone at the compacted revision, for watches that start there, but drops the version
+    /// that it deleted.
     fn add_placeholder(&mut self, key: &[u8]) -> Result<(), &'static str> {
         let place = Revision { main: self.compact_revision - 1, sub: self.free_sub };
         // Revision 1 is the empty store.

@@ -1,7 +1,8 @@
 //! The changes of one revision, readable after the store has compacted it or has been replaced.
 //!
-//! A handle to a record keeps the record's whole block in memory. So the holder calls
-//! [`KeptRevision::refresh`] while the store has the revision, and [`KeptRevision::copy_out`] afterwards.
+//! Large records share blocks of memory, and a handle to one record keeps its whole block alive. To let
+//! blocks be freed, the holder calls [`KeptRevision::refresh`] while the store has the revision, and
+//! [`KeptRevision::copy_out`] afterwards.
 
 use alloc::rc::Rc;
 use alloc::vec::Vec;
@@ -20,8 +21,8 @@ const BYTES_PER_CHANGE: usize = 128;
 pub struct KeptRevision {
     revision: i64,
     slots: Vec<Slot>,
-    /// The versions before the revision of the keys that it has put, sorted by key. None if they were
-    /// compacted already.
+    /// The previous version of each key that the revision has put, sorted by key. None if those versions were
+    /// already compacted.
     previous: Option<Vec<Record>>,
     /// The store's identity, and how many records it had moved.
     store: Rc<()>,
@@ -78,7 +79,8 @@ impl Store {
         });
         let (store, moves) = (self.identity.clone(), self.content.arena.moves);
         let (measured, copied) = Default::default();
-        // Packed keys have no records to measure. Reading them creates a placeholder for each.
+        // Compaction may have reduced a deletion to a *packed* list of keys, which has no records to measure.
+        // Reading it creates a valueless record (*placeholder*) for each key, so estimate those.
         let packed = slots.iter().map(|slot| match slot {
             Slot::Removal(removed) if removed.ended.is_packed() => 2 * removed.ended.bytes(),
             _ => 0,
@@ -97,7 +99,8 @@ impl Store {
         }
     }
 
-    /// Takes [`KeptRevision::freed_bytes`]. If that is much, the store returns the pages to the system.
+    /// Reports [`KeptRevision::freed_bytes`] to the store, which defragments its memory once enough was
+    /// freed.
     pub fn note_freed(&mut self, bytes: usize) {
         self.content.defragmentation.passes.released(bytes as u64, self.content.history.bytes());
     }
@@ -126,8 +129,8 @@ impl KeptRevision {
             .then(|| core::mem::replace(self, store.keep_revision(self.revision)))
     }
 
-    /// Measures the next records as far as `budget` allows, and reduces it. After the last one it
-    /// returns the memory that all of them take once they are copied out.
+    /// Measures more records, and deducts them from `budget`. After the last one, returns the memory that all
+    /// of them take once they are copied out.
     pub fn measure(&mut self, budget: &mut usize) -> Option<usize> {
         while *budget > 0 {
             let Some(record) = self.measured.next(&mut self.slots, &mut self.previous) else {
@@ -139,7 +142,7 @@ impl KeptRevision {
         None
     }
 
-    /// Copies the next records out of shared blocks as far as `budget` allows, and reduces it.
+    /// Copies more records out of shared blocks, and deducts the work from `budget`.
     pub fn copy_out(&mut self, budget: &mut usize) {
         while *budget > 0
             && let Some(record) = self.copied.next(&mut self.slots, &mut self.previous)
@@ -171,7 +174,7 @@ impl KeptRevision {
         })
     }
 
-    /// Drops as many changes as `budget` allows, and reduces it. Returns whether none is left.
+    /// Drops up to `budget` changes, and deducts them from it. Returns whether none is left.
     pub fn dismantle(&mut self, budget: &mut usize) -> bool {
         while *budget > 0
             && let Some(slot) = self.slots.last_mut()

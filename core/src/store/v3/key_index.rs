@@ -381,7 +381,8 @@ fn second<A, B>((_, second): (A, B)) -> B {
     second
 }
 
-/// Which entries of its `number`th page a range at `at` visits; none if the range has ended.
+/// The entries of `page` that a range read at `at` visits, or None if the range has ended. `number` counts
+/// the pages since the start of the range.
 fn visited(page: &Page, number: usize, bounds: Bounds<'_>, at: Revision) -> Option<Range<usize>> {
     if !page.is_deleted_before(at) {
         return within(page, bounds.0, bounds.1);

@@ -4,6 +4,9 @@
 //! sending requests and reads nothing would accumulate such lists without limit. A long read therefore starts
 //! only while few are running and little is lent. The others wait, and hold only their request. Each size
 //! class has its own queue, so a read never waits behind much longer ones.
+//!
+//! Lent memory is counted in *blocks* of a few thousand handles. A request's size class depends on how many
+//! *slices* it takes: steps of work that each visit a bounded number of keys.
 
 use alloc::collections::VecDeque;
 use alloc::rc::Rc;
@@ -17,7 +20,8 @@ use crate::store::WorkId;
 
 /// No long read starts while this many blocks are lent. That is about four million handles.
 const LENT_MAX: usize = 1_024;
-/// The limit for the further reads of a request that has started. At this limit, the request is aborted.
+/// A transaction that has started may begin further reads above `LENT_MAX`. At this many lent blocks it is
+/// aborted.
 const LENT_ALONE_MAX: usize = 4 * LENT_MAX;
 /// The most slices that a request of each size class takes. The last class has no bound.
 const CLASS_SLICES: [usize; 2] = [16, 128];
@@ -70,7 +74,8 @@ impl Lending {
         self.queues[class].pop()
     }
 
-    /// The largest request that is being answered, if it has more to read and too much is held already.
+    /// The request to abort once `LENT_ALONE_MAX` is reached: the one in the largest size class that has
+    /// started and still has waiting reads.
     pub(super) fn overdrawn(&self) -> Option<WorkId> {
         let largest = self.queues.iter().rev().find_map(ReadQueue::unfinished);
         largest.filter(|_| self.lent.len() >= LENT_ALONE_MAX)
@@ -128,7 +133,7 @@ impl Lending {
         self.queues.iter().map(ReadQueue::len).sum()
     }
 
-    /// Whether a waiting read needs the state before this place.
+    /// Whether a waiting read needs the state before the revision `place`.
     pub(super) fn reads_before(&self, place: Revision) -> bool {
         self.queues.iter().flat_map(ReadQueue::readings).any(|reading| reading.at() < place)
     }

@@ -148,7 +148,7 @@ pub struct Store {
     assemblies: BTreeMap<WorkId, Assembly>,
     /// The memory that large responses hold, and the long reads that wait to start.
     lending: Lending,
-    /// A snapshot is being written, so no sweep may start.
+    /// A snapshot is being written, so no *sweep* (the freeing of compacted versions) may start.
     is_written_down: bool,
     /// A snapshot could not start, and gets another chance before the next sweep. Otherwise repeated
     /// compactions could starve it.
@@ -172,7 +172,7 @@ struct Queued {
     work: WorkId,
     hole: Hole,
     task: Task,
-    /// Zero until [`Store::assign`] names one.
+    /// The client that the task works for, for fair scheduling. Zero until [`Store::assign`] sets it.
     client: u64,
 }
 
@@ -202,7 +202,7 @@ impl Store {
     }
 
     /// A running count of the keys that requests have visited in their first slice. Callers use its growth to
-    /// limit the work of a turn.
+    /// limit the work of an event-loop iteration.
     #[must_use]
     pub fn visited(&self) -> u64 {
         self.visited
@@ -219,8 +219,8 @@ impl Store {
         self.content.remembered.is_on = true;
     }
 
-    /// From now on a compaction also frees the values that were deleted at its revision. That changes
-    /// the store's size, so it takes format level 2.
+    /// From now on a compaction also frees the values that were deleted at its revision. That changes the
+    /// store's size, on which members must agree, so it requires format level 2.
     pub(super) fn drop_deleted_values(&mut self) {
         self.content.compaction.drop_deleted_values(&self.content.history);
     }

@@ -72,8 +72,9 @@ impl Pins {
 impl Store {
     /// Pins the history for `owner`, the number of a client connection.
     ///
-    /// Returns `None` while a write, removal or sweep is in progress, or if there are too many pins. It also
-    /// does so while a compaction waits for existing pins, so that new pins cannot starve it.
+    /// Returns `None` while a write or deletion is unfinished, while a compaction is freeing versions, or if
+    /// there are too many pins. It also does so while a compaction waits for existing pins, so that new pins
+    /// cannot starve it.
     #[must_use]
     pub fn pin(&self, owner: u64, now: Instant) -> Option<Pin> {
         let compaction = &self.content.compaction;

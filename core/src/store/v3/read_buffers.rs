@@ -7,7 +7,7 @@ use alloc::collections::VecDeque;
 
 use bytes::Bytes;
 
-/// The buffers from the current chunk on. Without any, no record is found.
+/// The buffers that hold the current chunk and what follows it. If none was pushed, `locate` finds nothing.
 #[derive(Debug, Default)]
 pub(in crate::store) struct ReadBuffers {
     /// Each with its offset in the file.
@@ -39,7 +39,8 @@ impl ReadBuffers {
         self.chunk_end += bytes as u64;
     }
 
-    /// The `length` bytes that precede the chunk's last `remaining` ones, if one buffer has them all.
+    /// Finds the `length` bytes that end `remaining` bytes before the end of the current chunk. None unless a
+    /// single buffer holds them all.
     pub(super) fn locate(&self, length: usize, remaining: usize) -> Option<Located> {
         let start = self.chunk_end.checked_sub((length + remaining) as u64)?;
         let number = self.buffers.partition_point(|(offset, _)| *offset <= start).checked_sub(1)?;

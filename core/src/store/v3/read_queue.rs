@@ -1,4 +1,5 @@
-//! The long reads of one size class that wait to begin.
+//! A queue of long range reads of similar size that wait to begin. One request, a transaction, can have
+//! several.
 //!
 //! Clients take turns: a request is ranked one round later for each request of its client that already
 //! waits. Once a request has begun, its other reads come first.

@@ -1,7 +1,7 @@
 //! A range read that can pause between keys.
 //!
-//! The read is pinned: it sees what was there at one place in the history, however much is applied
-//! while it goes on.
+//! The read sees the store as of one revision and sub-revision (a *place*), however many writes are applied
+//! while it runs.
 
 use alloc::collections::BTreeSet;
 use core::cmp::Ordering;
@@ -25,7 +25,7 @@ pub(super) struct Reading {
     fetch_max: Option<u64>,
     /// The count came from the index's page summaries, so the walk need not count.
     is_counted: bool,
-    /// The number of candidates fetched and, below, of those that pass the filters.
+    /// The number of candidates fetched. `matched` counts those that pass the filters.
     fetched: u64,
     matched: u64,
     kept: Kept,
@@ -42,7 +42,7 @@ struct Kept {
 }
 
 impl Reading {
-    /// A read at `at`, answered with the store's `revision`.
+    /// Starts a read of the state at `at`. `revision` is the store's revision, for the response header.
     pub(super) fn new(
         range: Range,
         at: Revision,
@@ -157,8 +157,8 @@ fn passes(range: &Range, record: &Record) -> bool {
 
 impl Kept {
     fn new(range: &Range) -> Self {
-        // Order "none" by another target than the key is ascending, but among the first keys only
-        // (etcd fetches limit + 1 keys and sorts those).
+        // With sort order NONE and a target other than the key, etcd fetches the first `limit + 1` keys and
+        // sorts only those, in ascending order.
         let by_key = range.target == SortTarget::Key && range.order != SortOrder::Descend;
         Self { records: Records::default(), ranked: (!by_key).then(BTreeSet::new) }
     }

@@ -41,7 +41,8 @@ impl Store {
     /// `None`, [`Self::work`] returns the result later under the ID `work`.
     pub fn hash_history(&mut self, revision: i64, work: WorkId) -> Option<Finished> {
         let (present, content) = (self.revision(), &self.content);
-        // Only an explicit revision gets the hash from before a compaction (etcd).
+        // As in etcd, a hash that was saved at a compaction is returned only if the request names its
+        // revision.
         if let Some(hashed) = content.remembered.of(revision) {
             return Some(Ok(Answer::Hash { revision: present, hashed }));
         }

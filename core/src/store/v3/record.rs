@@ -118,7 +118,8 @@ impl Record {
         (inline.handles() <= handles).then(|| Self(Layout::Inline(inline.reallocated(cache))))
     }
 
-    /// About what dropping this handle frees in the pages that small records share.
+    /// Roughly how many bytes dropping this handle frees, if it is the last handle to a small record.
+    /// Otherwise zero.
     pub(super) fn exclusive_bytes(&self) -> usize {
         match &self.0 {
             Layout::Inline(inline) if inline.handles() == 1 && !inline.is_empty() => {
@@ -128,7 +129,8 @@ impl Record {
         }
     }
 
-    /// Tells its block, if it has one, that it has left the history.
+    /// Call this when the record leaves the history. If it lies in a shared block of memory, its bytes no
+    /// longer count as live there.
     pub(super) fn release(&self) {
         if let Some(large) = self.large() {
             large.release();
@@ -159,8 +161,9 @@ impl Record {
         self.assert_intact();
     }
 
-    /// Stops the member if a large version no longer matches its hash, before the damage spreads.
-    /// Damage to a small one shows in the store's hash, because its own is never cached.
+    /// Stops the member if a large version no longer matches its cached hash, before the damage spreads.
+    ///
+    /// A small version needs no check: its hash is always recomputed, so damage shows in the store's hash.
     pub(super) fn assert_intact(&self) {
         assert!(
             self.large().is_none_or(Large::is_intact),

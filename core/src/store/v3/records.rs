@@ -59,7 +59,7 @@ impl Record {
         self.message_sizes()[detail as usize]
     }
 
-    /// The same for each [`Detail`].
+    /// The result of `message_bytes` for each [`Detail`].
     fn message_sizes(&self) -> [usize; 3] {
         let number = |number: i64| match number.cast_unsigned() {
             0 => 0,

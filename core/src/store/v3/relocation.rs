@@ -1,4 +1,5 @@
-//! Moves the survivors of a compaction out of sparse blocks, a slice at a time.
+//! Large records share blocks of memory. After a compaction, this module moves the surviving records out of
+//! sparsely used blocks, a few at a time, so that those blocks can be freed.
 //!
 //! A version has up to four handles in the store: in its slot of the history, in the tombstone that
 //! deleted it, in the key index, and in its lease. All are replaced at once. Readers keep the old copy,
@@ -14,7 +15,7 @@ use super::{Record, Revision, Store};
 use crate::plant::Bug;
 use crate::store::fragmentation::BYTES_PER_KEY;
 
-/// The cost of finding the handles of a version, in keys of the slice budget.
+/// The cost of finding the handles of a version. Work is budgeted in units of one visited key.
 const SEARCH_KEYS: usize = 3;
 
 /// The memory that a store holds in shared blocks.
@@ -44,7 +45,8 @@ impl Store {
 }
 
 impl Content {
-    /// A pending removal has handles that cannot be replaced, so it goes first.
+    /// Whether records can be moved now. Unfinished deletions go first, because their handles cannot be
+    /// replaced.
     pub(super) fn can_relocate(&self) -> bool {
         self.arena.can_evict() && self.removals.is_empty()
     }
@@ -91,7 +93,8 @@ impl Content {
         })
     }
 
-    /// The bytes that the history has in each block. The order of the addresses must not be used.
+    /// The bytes that the history has in each block. Addresses are not deterministic, so callers must not
+    /// depend on the map's order.
     fn live_bytes(&self) -> BTreeMap<*const Usage, usize> {
         let mut live = BTreeMap::new();
         for record in self.puts() {
@@ -102,8 +105,8 @@ impl Content {
         live
     }
 
-    /// Panics if the blocks' counts are wrong, or a handle keeps a block that should be free. No sweep
-    /// or removal may be under way.
+    /// Panics if the blocks' counts are wrong, or a handle keeps a block that should be free. No compaction
+    /// or deletion may be in progress.
     pub(super) fn check_blocks(&self) {
         let live = self.live_bytes();
         for usage in self.arena.usages() {

@@ -1,5 +1,8 @@
 //! Removals that have taken effect, but whose tombstones are not all written yet.
 //!
+//! A *removal* is one operation that deletes keys. Its *place* is its `Revision`: the main revision and the
+//! operation within it.
+//!
 //! Deleting a million keys must not block the small writes that follow. A removal therefore takes effect
 //! atomically by becoming *pending*: an older live version whose key is among its victims counts as deleted.
 //! The tombstones are then written a slice at a time. A put of such a key writes the key's tombstone first.
@@ -21,7 +24,7 @@ pub(super) struct Removal {
 /// The keys that a removal has yet to deal with.
 #[derive(Debug)]
 pub(super) enum Victims {
-    /// The keys of an interval after the last one processed, which is given as any of its versions.
+    /// The keys of an interval that follow the last processed key. The record is any version of that key.
     Within(Interval, Option<Record>),
     /// The remaining keys of a revoked lease.
     Attached(Keys),

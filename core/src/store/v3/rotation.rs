@@ -1,5 +1,5 @@
-//! Chooses the task that gets the next slice. The kinds of tasks take turns, then the clients within
-//! a kind, and then the tasks of a client.
+//! Chooses which of the store's long-running tasks runs next. It is round-robin at three levels: among kinds
+//! of tasks, among the clients within a kind, and among a client's tasks.
 
 use alloc::collections::VecDeque;
 

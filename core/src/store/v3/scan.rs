@@ -40,7 +40,7 @@ impl Scan {
             bytes += record.encoded_bytes();
             found.len() < records_max && bytes < bytes_max
         });
-        // Records are first touched in a loop of their own, where their cache misses overlap.
+        // Cloning in a separate loop lets the cache misses on the reference counts overlap.
         (found.into_iter().cloned().collect(), progress == Progress::Finished)
     }
 }

@@ -4,6 +4,11 @@
 //! changes after the pin, so nothing has to be copied for the snapshot. A tombstone that a pending removal
 //! has yet to create is written as if it existed.
 //!
+//! The *place* of a change is its `Revision`: the main revision and the operation within it. A *removal* is
+//! one operation that deletes keys. A *sweep* frees the versions that a compaction has made obsolete. It may
+//! *pack* a key that was deleted at the compacted revision, which leaves only its name. Such a key is written
+//! as a *placeholder* (a version without a value) and a tombstone.
+//!
 //! ```text
 //! key      count of changes, then for each: main, sub, flag; a put's block (see `Record`) behind,
 //!          or a tombstone's time in milliseconds
@@ -352,7 +357,8 @@ impl Loader {
         Self { sampled_up_to, ..self }
     }
 
-    /// The revision and time of the newest change up to that revision whose time is known.
+    /// The revision and time of the newest change that has a known time, up to the revision given to
+    /// `sampling`.
     pub(in crate::store) fn sample(&self) -> Option<(i64, WallTime)> {
         self.sample
     }
@@ -399,7 +405,8 @@ impl Loader {
         self.load_from(items, &ReadBuffers::default())
     }
 
-    /// [`Self::load`] for the current chunk of `buffers`, where large records may stay.
+    /// Like [`Self::load`], but `items` is the current chunk of `buffers`. Large records may then share the
+    /// buffers' memory instead of being copied.
     pub(in crate::store) fn load_from(
         &mut self,
         items: &mut Reader,
@@ -417,7 +424,7 @@ impl Loader {
         Ok(())
     }
 
-    /// The same for a block that begins with the rest of the last key.
+    /// Like `load`, for a block that begins with the rest of the last key.
     ///
     /// # Errors
     /// See [`Self::load`].

@@ -114,7 +114,8 @@ impl<'a> Union<'a> {
             Interval::Key(key) => self.add(key, End(key, true)),
             Interval::Between(start, end) if start < end => self.add(start, End(end, false)),
             // etcd compares the zero byte of an open-ended range as if it were a key, so this check treats
-            // such a deletion as empty (recorded: `txn-duplicate-key`).
+            // such a deletion as empty. The recording of etcd's responses named `txn-duplicate-key` shows
+            // this.
             Interval::Between(..) | Interval::From(_) => {}
         }
     }

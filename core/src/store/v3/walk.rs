@@ -18,7 +18,8 @@ pub(super) struct Walk {
 #[derive(Clone, Debug)]
 enum Source {
     Interval(Interval),
-    /// Those of a lease, which had this generation when the walk began.
+    /// The keys of a lease, and its generation when the walk began. The generation changes when it loses a
+    /// key.
     Lease(LeaseId, Generation),
 }
 
@@ -29,7 +30,7 @@ pub(super) enum Progress {
     Finished,
     /// The visitor has seen enough.
     Stopped,
-    /// The slice is used up.
+    /// The budget of keys for this call is used up.
     Paused,
 }
 
@@ -53,8 +54,8 @@ impl Walk {
         self.last = Some(last);
     }
 
-    /// Visits at most `keys` more keys. Calls `visit` with the place of each version that is alive at `at`,
-    /// until it returns false.
+    /// Visits at most `keys` more keys. Calls `visit` with the revision of each version that is alive at
+    /// `at`, until it returns false.
     pub(super) fn advance(
         &mut self,
         content: &Content,
@@ -79,7 +80,8 @@ impl Walk {
                     let candidates = attached.filter_map(|key| Some((key, known(key)?)));
                     over(candidates, content, at, keys, visit)
                 } else {
-                    // Only the index still has the keys that the lease has lost since then.
+                    // The lease has lost keys since the walk began. They can only be found by scanning the
+                    // whole index.
                     let all = Interval::From(Bytes::from_static(&[0]));
                     over(content.index.range_at(&all, last, at), content, at, keys, visit)
                 }

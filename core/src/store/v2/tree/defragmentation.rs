@@ -1,4 +1,5 @@
-//! Allocates nodes, their names and small values again: see [`crate::store::fragmentation`].
+//! Copies nodes, their names and small values to new allocations, so that the allocator can release sparsely
+//! used pages: see [`crate::store::fragmentation`].
 
 use alloc::vec::Vec;
 use core::mem;
@@ -12,7 +13,7 @@ use crate::store::fragmentation::{BYTES_PER_KEY, CacheBypass, SHARED_PAGE_BYTES_
 const LEAF_BYTES: usize = 11 * size_of::<(Key, Node)>() + 16;
 
 impl Tree {
-    /// Removed directories are freed first.
+    /// Whether a defragmentation pass has work to do now. It waits until removed directories are freed.
     pub(in crate::store::v2) fn can_defragment(&self) -> bool {
         self.passes.has_work() && !self.has_detached()
     }
@@ -51,7 +52,8 @@ impl Tree {
     }
 }
 
-/// A copy of a value that an event or a reader shares would take memory, and free none.
+/// The node's value, if it is small and unshared. Copying a value that an event or a reader still holds would
+/// take memory and free none.
 fn movable_value(node: &Node) -> Option<&Bytes> {
     node.value().filter(|value| value.len() <= SHARED_PAGE_BYTES_MAX && value.is_unique())
 }

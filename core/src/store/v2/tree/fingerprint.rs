@@ -65,7 +65,8 @@ fn feed_end(state: u64, rest: &[u8], length: usize) -> u64 {
     fold(fold(state, u64::from_le_bytes(last)), length as u64)
 }
 
-/// The two halves of a product, folded; the rotation keeps a zero from swallowing what follows.
+/// Mixes a word into the hash, by XORing the two halves of a 128-bit product. The rotated state is mixed in
+/// too, so that a zero product does not erase the earlier input.
 fn fold(state: u64, word: u64) -> u64 {
     let product = u128::from(state ^ word) * u128::from(MULTIPLIER);
     (product as u64) ^ ((product >> 64) as u64) ^ state.rotate_left(23)

@@ -242,7 +242,8 @@ impl Tree {
         self.add_branch(&made);
     }
 
-    /// Adds the totals of a new branch: each directory on it but the first is new as well.
+    /// Updates the totals for a chain of new nodes. `made` has each node's parent and totals, outermost
+    /// first. Only the first parent existed before.
     fn add_branch(&mut self, made: &[(DirectoryId, Totals)]) {
         let mut sum = Totals::default();
         for (parent, totals) in made.iter().skip(1).rev() {
@@ -322,8 +323,9 @@ impl Tree {
         }
     }
 
-    /// Takes a point-in-time view for a snapshot. Returns None while a removed directory is being freed: its
-    /// nodes are dropped without preimages, so two passes over the view could see different nodes.
+    /// Takes a point-in-time view for a snapshot. Returns None while a removed directory is being freed.
+    ///
+    /// Such nodes are dropped without saving their old versions, so two passes over the view could differ.
     pub(super) fn hold(&self) -> Option<Hold> {
         (!self.has_detached()).then(|| self.past.hold())
     }

@@ -11,7 +11,7 @@ use super::coverage::Coverage;
 /// roles, so their spans can be many more than were granted.
 const SPANS_MAX: usize = 1 << 18;
 
-/// Coverage by user name. It is derived data: a copy is empty, and all caches are equal.
+/// Coverage by user name. It is derived data, so a clone starts empty and any two caches compare equal.
 #[derive(Debug, Default)]
 pub(super) struct CoverageCache {
     users: RefCell<BTreeMap<String, Rc<Coverage>>>,

@@ -1,4 +1,7 @@
 //! A sorted list of keys in shared buffers.
+//!
+//! It holds the keys that one delete operation (*removal*) deleted at the compacted revision, for watches
+//! that start there. A *placeholder* is a record with such a key and no value.
 
 use alloc::rc::Rc;
 use alloc::vec;

@@ -1,11 +1,15 @@
 //! Reduces the deletions of the compacted revision to their keys.
 //!
 //! A watch may start at the compacted revision, so its tombstones must stay until the next compaction. In the
-//! index and the history, each would take about 200 bytes. So the sweep takes the tombstone and the deleted
-//! version out of both, and keeps only the key.
+//! index and the history, each would take about 200 bytes. So compaction *packs* them: it takes the tombstone
+//! and the deleted version out of both, and keeps only the key.
 //!
-//! Packing is local to a member. It changes no response, size or hash. A checkpoint holds a placeholder and
-//! a tombstone for each packed key, which any version can load. This version recognizes them by the
+//! A *removal* is one operation that deletes keys. The *place* of a change is its `Revision`: the main
+//! revision and the operation within it. A *placeholder* is a record without a value, which stands in for a
+//! deleted version.
+//!
+//! Packing is local to a member. It changes no response, size or hash. A checkpoint holds a placeholder and a
+//! tombstone for each packed key, so that older releases can load it. This release recognizes them by the
 //! placeholder's place, and packs them as it reads, so that loading takes no more memory than running.
 
 use alloc::boxed::Box;
@@ -21,8 +25,10 @@ use crate::store::v3::{Authorship, Revision};
 const PACKED_KEYS_MIN: usize = 2;
 /// No revision has this many changes, so the placeholders of a checkpoint can use the places from here on.
 const FIRST_UNUSED_SUB: u32 = 1 << 31;
-/// Those placeholders are spread over the compacted revisions, so that an earlier version can load them in
-/// slices. Verifying a checkpoint takes one map entry for so many of one revision.
+/// A checkpoint spreads its placeholders over the compacted revisions, so that older releases can load them
+/// in small steps.
+///
+/// Each revision gets at least this many, because verifying a checkpoint takes one map entry for every 32.
 const PLACEHOLDERS_PER_REVISION_MIN: i64 = 32;
 
 /// Whether a checkpoint uses this place for the placeholder of a packed key.

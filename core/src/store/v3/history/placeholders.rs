@@ -1,8 +1,9 @@
 //! Drops the values that were deleted at the compacted revision.
 //!
 //! The tombstones of that revision stay, because a watch can start there. Each refers to the version that it
-//! deleted, which holds its key. No read can reach that version, so a placeholder replaces it. Removals of
-//! several keys are usually packed instead (`packing`).
+//! deleted, which holds its key. No read can reach that version, so a *placeholder* replaces it: a record
+//! with the key but no value. If one operation deleted several keys, module `packing` usually handles them
+//! instead.
 
 use super::{History, Slot, Tombstones};
 use crate::store::v3::{Record, Revision};

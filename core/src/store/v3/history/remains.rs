@@ -2,6 +2,10 @@
 //!
 //! They are sorted by place, in one list for each chunk of the history, so that a lookup is a short search
 //! and freeing a change moves few others.
+//!
+//! The *place* of a change is its `Revision`: the main revision and the operation within it. A *chunk* is a
+//! fixed-size range of main revisions. A revision is *settled* once compaction has moved its surviving
+//! changes here.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -12,7 +16,7 @@ use crate::store::v3::{Record, Revision};
 /// A change that has survived compaction.
 #[derive(Debug)]
 struct Change {
-    /// Its main revision's place in the chunk.
+    /// The offset of its main revision within the chunk.
     offset: u16,
     sub: u32,
     /// How many changes its transaction had made before it.
@@ -92,7 +96,7 @@ impl Remains {
         &self.change(place).slot
     }
 
-    /// The same, to be replaced by a change of the same kind.
+    /// Like `slot`, but mutable. A put must stay a put, and a removal a removal.
     pub(super) fn slot_mut(&mut self, place: Revision) -> &mut Slot {
         let list = self.lists.get_mut(&(place.main / CHUNK_REVISIONS));
         let list = list.unwrap_or_else(|| panic!("a chunk of which something is left: {place:?}"));

@@ -1,4 +1,7 @@
-//! The keys that one removal has deleted.
+//! The keys that one *removal* (a delete operation) has deleted.
+//!
+//! Compaction drops their values. It either replaces each deleted version with a *placeholder*, a record that
+//! has only the key, or *packs* all the keys into one list.
 
 use alloc::boxed::Box;
 

@@ -86,7 +86,7 @@ impl Page {
         Some((version, versions))
     }
 
-    /// The same for all keys from `key` on.
+    /// Like `entry_mut`, for all keys from `key` on.
     pub(in crate::store::v3) fn entries_from<'a>(
         &'a mut self,
         key: &[u8],
@@ -153,7 +153,8 @@ impl Page {
             return Err(if front < common { 0 } else { self.entries.len() });
         }
         let wanted = head(key, self.skip);
-        // The reads within each round do not depend on each other, so their cache misses overlap.
+        // Two linear scans, first for the group and then within it. Unlike in a binary search, a scan's reads
+        // do not depend on each other, so their cache misses overlap.
         let is_below = |entry: &&Entry| entry.head < wanted;
         let group = GROUP * self.entries.iter().skip(GROUP).step_by(GROUP).filter(is_below).count();
         let first = group + self.entries[group..].iter().take(GROUP).filter(is_below).count();

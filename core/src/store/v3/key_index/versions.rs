@@ -1,4 +1,6 @@
 //! The revisions at which one key was put or deleted.
+//!
+//! The *place* of a change is its `Revision`: the main revision and the operation within it.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -7,7 +9,7 @@ use crate::store::fragmentation::CacheBypass;
 use crate::store::v3::Revision;
 use crate::store::v3::history::Moved;
 
-/// Defragmentation does not copy a longer list, which would take too long for a slice.
+/// Defragmentation does not copy a longer list, because that would stall the event loop.
 const REALLOCATED_CHANGES_MAX: usize = 256;
 
 /// The changes of one key, oldest first.
@@ -63,7 +65,8 @@ impl Versions {
         }
     }
 
-    /// The same changes in a new allocation. What is left here is only to be dropped.
+    /// Returns the same changes, in a new allocation unless the list is long. `self` must not be used
+    /// afterwards.
     pub(in crate::store::v3) fn reallocate(&mut self, cache: &mut CacheBypass) -> Self {
         match &*self {
             Self::One { .. } => {}
@@ -190,7 +193,7 @@ impl Versions {
         }
     }
 
-    /// Renames places, keeping their order.
+    /// Replaces each place that `moved` maps to a new one. The mapping must preserve their order.
     pub(in crate::store::v3) fn move_places(&mut self, moved: &Moved) {
         let rename = |place: Revision| moved.get(&place).copied().unwrap_or(place);
         match self {

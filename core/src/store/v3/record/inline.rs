@@ -12,12 +12,12 @@ use crate::store::fragmentation::CacheBypass;
 
 const REVISION_BITS: u32 = 48;
 const KEY_BYTES_MAX: usize = (1 << 14) - 1;
-/// It is not the first version of its key.
+/// The flag for a version that is not its key's first, and so stores its create revision and version.
 const IS_REWRITE: u64 = 1 << 62;
 const HAS_LEASE: u64 = 1 << 63;
 const HEADER_BYTES: usize = AUTHORSHIP_BYTES + 8;
 
-/// The default one is empty, and has no fields.
+/// A small version of a key, encoded as above. The default value is empty, and its fields must not be read.
 #[derive(Clone, Default)]
 pub(super) struct Inline(Rc<[u8]>);
 

@@ -23,7 +23,8 @@ pub(in crate::store::v3) struct Usage {
 #[derive(Debug)]
 pub(in crate::store::v3) struct Large {
     encoded: Bytes,
-    /// Computed when the version is written or loaded. A move keeps it, and so cannot hide damage.
+    /// Computed when the version is written or loaded. `moved_to` does not recompute it, so bytes that were
+    /// damaged before a move are still detected.
     hash: u64,
     /// The value's CRC-32C, once it was needed.
     crc: Cell<Option<NonZeroU32>>,
@@ -31,7 +32,7 @@ pub(in crate::store::v3) struct Large {
     is_released: Cell<bool>,
 }
 
-// The cells do not change what a record shows.
+// A panic cannot leave harmful state: the cells are bookkeeping, and do not affect the record's content.
 impl RefUnwindSafe for Large {}
 impl UnwindSafe for Large {}
 
