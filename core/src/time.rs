@@ -1,4 +1,5 @@
-//! The monotonic and wall-clock times that the driver passes to the core with every input.
+//! The monotonic and wall-clock times that the driver (the I/O event loop or the simulator) passes to the
+//! core with every input.
 //!
 //! Monotonic time drives timeouts and never reaches the state machine. Wall-clock time reaches it only
 //! as a timestamp that the leader put in a log entry, so that every member sees the same value.

@@ -1,4 +1,4 @@
-//! Finds the oldest segments that a checkpoint covers, from their headers alone.
+//! Finds the oldest segments that a checkpoint (a Raft snapshot on disk) covers, from their headers alone.
 //!
 //! A member that crashes while it verifies a new checkpoint leaves about as much covered WAL as it has
 //! data. Those segments are never needed again, so recovery skips them and the next `Wal::cut` removes
@@ -20,7 +20,7 @@ pub(super) struct Covered {
     candidates: VecDeque<u64>,
     identity: Option<Identity>,
     is_asked: bool,
-    /// The log may begin with any of these segments.
+    /// The segments before which the checkpoint covers everything, so recovery could begin at any of them.
     starts: Vec<u64>,
 }
 
@@ -29,7 +29,7 @@ impl Covered {
         Self { checkpoint, candidates, identity: None, is_asked: false, starts: Vec::new() }
     }
 
-    /// Takes the bytes of the last read, and returns the next one. None ends the search.
+    /// Takes the bytes of the last read, and returns the next read to perform. None ends the search.
     pub(super) fn next(&mut self, bytes: Option<&[u8]>) -> Option<DiskRead> {
         if core::mem::replace(&mut self.is_asked, true) {
             let segment = self.candidates.pop_front()?;

@@ -12,8 +12,8 @@ pub(super) const GAP_AFTER_SNAPSHOT: &str =
 /// Why a log cannot be used. Nothing on disk has been changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecoveryError {
-    /// There is no segment, though a checkpoint exists: term and vote are lost, so the member
-    /// might vote twice. It must be removed from the cluster and added as a new one.
+    /// There is no segment, though a checkpoint (a Raft snapshot on disk) exists: term and vote are lost, so
+    /// the member might vote twice. It must be removed from the cluster and added as a new one.
     NoLog,
     /// A file is damaged in a way that a torn write at the end of the log cannot explain.
     Corrupt {

@@ -1,9 +1,9 @@
 //! The write-ahead log (WAL): how the term, the vote and the entries are stored and recovered.
 //!
-//! The log is a sequence of *segments* (files). Each holds a header, then *records*, then preallocated
-//! zeros. One submission from Raft is a *batch*: one or more records in a single write. Every record
-//! repeats the term, vote, base and commit index, so recovery can start at any segment, and *cutting*
-//! (purging) the log only removes old files.
+//! The log is a sequence of *segments* (files). Each holds a header, then *records*, then preallocated zeros.
+//! One submission from Raft is a *batch*: one or more records in a single write. Every record repeats the
+//! term, vote, base (the snapshot position to which the log was last reset) and commit index, so recovery can
+//! start at any segment, and *cutting* (purging) the log only removes old files.
 //!
 //! **Two checksums.** An entry's checksum covers its payload. The leader computes it once, and it is
 //! carried unchanged through the network and the log. A record's checksum covers its header, its
@@ -22,9 +22,9 @@
 //!
 //! If record 9 is unreadable, record 10 does not show that it was synced. Both count as the unsynced,
 //! unacknowledged tail, and are dropped. If record 8 is unreadable, records 9 and 10 prove that it was
-//! synced. That is corruption, so recovery changes nothing and fails with the file, offset and reason.
-//! No record proves that the newest one was synced, so a log that becomes idle *closes the gap* by
-//! appending an empty record. A loss within the remaining window is detected through the peers, which
+//! synced. That is corruption, so recovery changes nothing and fails with the file, offset and reason. No
+//! record proves that the newest one was synced, so a log that becomes idle *closes the gap* by appending an
+//! empty record. If the newest record is lost before that, the loss is detected through the peers, which
 //! remember what this member acknowledged.
 //!
 //! **Every start opens a new segment.** A dropped tail is never overwritten, because a later recovery
@@ -79,7 +79,7 @@ pub struct Identity {
     pub cluster: ClusterId,
     /// The member that wrote it.
     pub member: MemberId,
-    /// The start of the member during which the segment was created.
+    /// Identifies the run of the member's process that created the segment.
     pub incarnation: Incarnation,
 }
 
@@ -114,8 +114,8 @@ impl Identity {
     }
 }
 
-/// A file found in the data directory. Its driver has synced it, so that nothing which recovery
-/// reads can be lost afterwards.
+/// A file found in the data directory. The driver has synced it, so that nothing which recovery reads can be
+/// lost afterwards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Found {
     /// The file. Temporary files are never listed.

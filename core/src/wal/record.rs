@@ -78,7 +78,7 @@ pub(super) struct RecordHeader {
     /// Records up to and including this one were synced when this one was written.
     pub(super) durable_before: u64,
     pub(super) hard_state: HardState,
-    /// What the log was last reset to.
+    /// The snapshot position to which the log was last reset.
     pub(super) base: Position,
     /// The index before the record's first entry. In a record without entries, the log's last index.
     pub(super) previous_index: Index,

@@ -1,5 +1,7 @@
 //! WAL recovery: a state machine that requests file reads and returns the recovered entries.
 //!
+//! The log continues a *checkpoint*, which is a Raft snapshot on disk.
+//!
 //! Each segment is decoded until a record does not continue the checksum chain. The rest of that
 //! segment is only searched for headers, whose `durable_before` *promises* that earlier records were
 //! synced. The chain may resume in the next segment, if an earlier recovery dropped a tail at this
@@ -120,7 +122,7 @@ pub struct Recovery {
     leftover: bool,
     /// See [`Self::upcoming`].
     upcoming: Option<DiskRead>,
-    /// The search for `skipped`, while it lasts.
+    /// The search for the oldest segments that need not be read. When it ends, its result is in `skipped`.
     covered: Option<Covered>,
     skipped: Vec<u64>,
 }
@@ -172,7 +174,8 @@ impl Recovery {
         })
     }
 
-    /// Leaves out the oldest segments, as far as the checkpoint covers them and they precede the mark.
+    /// Skips the oldest segments that the checkpoint covers. Only segments before that of `mark`, the newest
+    /// record known to be durable, can be skipped.
     pub(crate) fn skip_covered(&mut self, checkpoint: Position, mark: Mark) {
         let durable = self.listed.iter().copied().filter(|segment| *segment < mark.segment);
         self.covered = Some(Covered::new(checkpoint, durable.collect()));

@@ -40,10 +40,10 @@ pub(super) struct Replay {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct End {
     pub(super) hard_state: HardState,
-    /// What the log was last reset to.
+    /// The snapshot position to which the log was last reset.
     pub(super) base: Position,
     pub(super) last: Position,
-    /// The newest entry that the log ever held, as far back as it reaches.
+    /// The most up-to-date entry in any replayed record, even if overwritten. At least the checkpoint's.
     pub(super) newest: Position,
     pub(super) commit_index: Index,
     /// The entries after `commit_index`.
@@ -53,7 +53,7 @@ pub(super) struct End {
 }
 
 impl Replay {
-    /// Replays on top of the newest checkpoint.
+    /// Replays on top of the newest checkpoint (a Raft snapshot on disk).
     pub(super) fn new(checkpoint: Position) -> Self {
         Self {
             checkpoint,
@@ -222,7 +222,8 @@ impl Replay {
             return Err(GAP_AFTER_SNAPSHOT);
         }
         let void = self.last.index < self.checkpoint.index || !self.is_joined();
-        // A log that ends at its floor does not know that entry's term; the checkpoint does.
+        // If the log starts right after the checkpoint and has no entries, only the checkpoint knows the term
+        // of the last index.
         let at_checkpoint = self.last.index == self.checkpoint.index;
         let end = End {
             hard_state: self.hard_state,

@@ -1,8 +1,9 @@
 //! Reads what is intact of a damaged WAL.
 //!
-//! A record's header has its own checksum and names its own position, so records can be found after
-//! damage. An entry is released only if it continues the checkpoint without a gap, and an intact header
-//! says that it is committed. Damage in the part of the WAL that the checkpoint covers costs nothing.
+//! A record's header has its own checksum and names its own position, so records can be found after damage.
+//! An entry is *released* (passed to the caller) only if it continues the checkpoint (the Raft snapshot on
+//! disk) without a gap, and an intact header says that it is committed. Damage in the part of the WAL that
+//! the checkpoint covers costs nothing.
 
 #![deny(clippy::indexing_slicing, clippy::expect_used, clippy::panic)]
 #![deny(clippy::arithmetic_side_effects, clippy::as_conversions)]
@@ -28,7 +29,7 @@ pub(crate) type Reader<'a> = &'a mut dyn FnMut(DiskRead) -> Bytes;
 pub(crate) struct Scan {
     /// The identity in the newest intact segment header.
     pub(crate) identity: Option<Identity>,
-    /// The checkpoint, and then the last entry that was released.
+    /// The last entry that was released. Initially the checkpoint's position.
     released: Position,
     /// The entries not yet known to be committed. They follow `released` without a gap.
     pub(crate) held: VecDeque<Entry>,
@@ -39,7 +40,7 @@ pub(crate) struct Scan {
     pub(crate) newest: (u64, u32),
     /// The last entry of the log, according to that header.
     pub(crate) last: Index,
-    /// Bytes that are not a record follow that header's record.
+    /// Whether non-zero bytes that are not a record follow the record of the last intact header.
     pub(crate) has_remains: bool,
     /// The first damaged place of each segment.
     pub(crate) damage: Vec<Tail>,
@@ -50,7 +51,7 @@ pub(crate) struct Scan {
 /// recovery would end the log there, as at a torn tail.
 #[derive(Debug)]
 struct Tear {
-    /// The number of the last record before it.
+    /// The number of the last record before the lost one.
     record: u64,
     released: Position,
     held: VecDeque<Entry>,
@@ -116,7 +117,7 @@ impl Scan {
         let Some(Tear { record, released, held }) = self.tear.take() else { return };
         if synced <= record && released == self.released && self.held.is_empty() {
             self.last = held.back().map_or(self.last, |entry| entry.index.max(self.last));
-            // The lost record may have replaced them.
+            // The lost record may have replaced the restored entries.
             self.has_remains |= !held.is_empty();
             self.held = held;
         }
@@ -176,8 +177,8 @@ impl Scan {
             let (record, released) = (self.newest.0, self.released);
             self.tear = Some(Tear { record, released, held: self.held.clone() });
         }
-        // A lost record may have overwritten entries, but none of the member's current term, and
-        // none before such an entry.
+        // A lost record may have overwritten held entries. But only a later term overwrites an entry, so all
+        // of them are still valid if the last one has the member's current term.
         let is_current = self.held.back().is_some_and(|last| last.term == header.hard_state.term);
         if header.reset || header.base != self.base {
             (self.base, self.is_astray) = (header.base, false);
@@ -193,7 +194,7 @@ impl Scan {
             let (term, index) = (self.released.term, self.released.index);
             let end = self.held.back().map_or(index, |last| last.index);
             if entry.index == index {
-                // The term of a checkpoint without its header is not known.
+                // Term zero means that the checkpoint's header is lost, so there is no term to compare.
                 self.is_astray = entry.term != term && term.0 != 0;
             } else if entry.index.0.checked_sub(1) == Some(end.0) && !self.is_astray {
                 self.held.push_back(entry);

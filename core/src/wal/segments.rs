@@ -6,10 +6,10 @@
 //!         the current segment              the next one, when the current is nearly full
 //! ```
 //!
-//! The bulk lane *prepares* (preallocates) space by writing zeros, and the space is usable once they
-//! are durable. A segment grows to its full size in steps, a limited distance ahead of the writer, so
-//! that preallocation never saturates the disk. A batch larger than a segment gets an oversized segment
-//! of its own.
+//! The *bulk lane*, the disk queue for work other than WAL appends, *prepares* (preallocates) space by
+//! writing zeros, and the space is usable once they are durable. A segment grows to its full size in steps, a
+//! limited distance ahead of the writer, so that preallocation never saturates the disk. A batch larger than
+//! a segment gets an oversized segment of its own.
 
 use alloc::collections::VecDeque;
 use alloc::vec;
@@ -29,7 +29,7 @@ pub(super) struct Segment {
     pub(super) sequence: u64,
     /// Where the next record goes, or where the last one ends.
     pub(super) used: u64,
-    /// Written and durable, zeros included.
+    /// The durable length of the file, including the preallocated zeros.
     pub(super) length: u64,
     /// The highest index of an entry in it that was not overwritten; zero if there is none.
     pub(super) highest: Index,

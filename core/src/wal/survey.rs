@@ -85,7 +85,7 @@ impl Survey {
             };
             if cursor.phase == Phase::Header {
                 self.check_owner(&bytes)?;
-                // The write that lost this header may have held newer records as well.
+                // The segment's header is zeroed. Whatever erased it may have erased newer records as well.
                 self.has_remains |= self.newest.is_none() && bytes.iter().all(|byte| *byte == 0);
                 cursor.advance(Identity::HEADER_BYTES);
                 cursor.phase = Phase::Search;

@@ -1,4 +1,7 @@
 //! The log's writer.
+//!
+//! It does no I/O, but returns operations for two disk queues: the *log lane* for appends, and the *bulk
+//! lane* for preallocation and removal. A *checkpoint* is a Raft snapshot on disk.
 
 use alloc::collections::VecDeque;
 use alloc::vec;
@@ -136,11 +139,11 @@ impl Wal {
         pieces(&batch.entries).map(|entries| wide(record::record_bytes(entries))).sum()
     }
 
-    /// Returns bulk-lane operations that preallocate `wanted` bytes, or the usual lead. Returns none if
-    /// there is enough room, or a preallocation is in progress.
+    /// Returns bulk-lane operations that preallocate `wanted` bytes, or the usual distance ahead of the
+    /// writer. Returns none if there is enough room, or a preallocation is in progress.
     ///
-    /// Call [`Self::prepared`] when their ticket is durable, or [`Self::prepare_failed`] if the disk
-    /// was full.
+    /// Call [`Self::prepared`] when the operations are durable, or [`Self::prepare_failed`] if the disk was
+    /// full.
     pub fn prepare(&mut self, wanted: u64) -> Vec<DiskOp> {
         self.segments.prepare(wanted)
     }
@@ -178,8 +181,10 @@ impl Wal {
         vec![DiskOp::Write { file: File::Segment(segment), offset, bytes: bytes.freeze() }]
     }
 
-    /// Operations that atomically add a segment with this batch, for a writer that is unused so far. They
-    /// must be durable before it is used again: it then continues as if recovery had found the batch.
+    /// Returns operations that atomically add a segment with this batch. The writer must be unused so far.
+    ///
+    /// The operations must be durable before the writer is used again. It then continues as if recovery had
+    /// found the batch.
     pub(crate) fn append_as_segment(&mut self, batch: &LogBatch) -> Vec<DiskOp> {
         let mut operations = self.segments.begin_exact(self.space_of(batch));
         operations.extend(self.append(batch));
@@ -261,8 +266,8 @@ impl Wal {
         self.segments.is_closed()
     }
 
-    /// Every append so far, up to and including the `n`th since this writer was made, is durable.
-    /// Goes into the next record's header as `durable_before`.
+    /// Notes that this writer's first `appends` appends are durable. The next record's header reports that in
+    /// `durable_before`.
     pub fn durable(&mut self, appends: u64) {
         assert!(appends <= self.appends, "only what was appended can be durable");
         while let Some((_, mark)) = self.in_flight.pop_front_if(|(append, _)| *append <= appends) {

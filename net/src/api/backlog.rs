@@ -17,7 +17,7 @@ use crate::machine::ConnectionId;
 #[derive(Debug, Default)]
 pub struct Backlog {
     ledger: Rc<RefCell<Ledger>>,
-    /// Those of v3, which have their own limit.
+    /// The large revisions that v3 watches are receiving. They have a memory limit of their own.
     pub(crate) revisions: RefCell<KeptRevisions>,
     /// The v3 events that were encoded in this event-loop iteration.
     pub(crate) encoded: RefCell<SharedEvents>,
@@ -45,7 +45,7 @@ struct Event {
     watchers: usize,
 }
 
-/// One watcher waits for an event, until this is dropped.
+/// Counts an event as queued for one watcher, until this value is dropped.
 #[derive(Debug)]
 pub(super) struct Share {
     ledger: Rc<RefCell<Ledger>>,
@@ -104,8 +104,8 @@ impl Drop for Share {
 mod tests {
     use super::*;
 
-    /// If waiting time decided, a client that requests many old events would evict all watchers
-    /// that are in the middle of one.
+    /// If the longest wait decided which connection is closed, a client that requests many old events would
+    /// evict all watchers that are in the middle of reading an event.
     #[test]
     fn who_has_most_left_to_read_goes_first() {
         let backlog = Backlog::default();

@@ -1,6 +1,7 @@
 //! The discovery service: tokens under which the members of a new cluster find each other.
 //!
-//! What discovery.etcd.io was, at the root of a member's client URLs (`--enable-discovery-service`):
+//! It serves the API of discovery.etcd.io at the root of a member's client URLs
+//! (`--enable-discovery-service`):
 //!
 //! | path | methods | |
 //! | --- | --- | --- |
@@ -82,7 +83,7 @@ impl<'a> Place<'a> {
         let rest = match rest {
             b"" | b"/" => Rest::Directory,
             b"/_config/size" => Rest::Size,
-            // Hidden names are not for members.
+            // Names that start with `_` are hidden v2 keys, such as `_config`, and cannot name a member.
             [b'/', name @ ..] if !name.contains(&b'/') && !name.starts_with(b"_") => Rest::Member,
             _ => return None,
         };
@@ -206,7 +207,7 @@ fn is_local(host: &str) -> bool {
     name == b"localhost" || name == b"::1" || name.starts_with(b"127.")
 }
 
-/// A token in the making: first its secret, then its directory.
+/// A pending `/new` request. It gets random bytes for the token, and then creates the token's directory.
 #[derive(Debug)]
 struct NewToken {
     prefix: String,

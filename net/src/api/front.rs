@@ -4,7 +4,8 @@
 //! the method itself, because only an existing path can refuse one. gRPC calls skip these steps.
 //! Unlike in etcd, cross-origin writes are refused, also over gRPC (module `origins`).
 //!
-//! Where the recorded answers of etcd 3.4 (v2) and 3.5 (v3) differ:
+//! Where the recorded responses of etcd 3.4 (v2) and 3.5 (v3) differ, the last column says which version is
+//! followed, and when. The *v2 corpus* is the set of responses recorded from 3.4.
 //!
 //! | path | 3.4 | 3.5 | here |
 //! | --- | --- | --- | --- |
@@ -91,8 +92,8 @@ impl Service {
         }
     }
 
-    /// Begins a request that came by a client listener. Without a call the outcome is the whole
-    /// answer.
+    /// Begins a request from a client listener. If no `Call` is returned, the outcome is the complete
+    /// response.
     #[must_use]
     pub fn begin(&self, request: &Request, view: View<'_>) -> (Outcome, Option<Call>) {
         if request.rpc {
@@ -112,7 +113,7 @@ impl Service {
             return (Outcome::Respond(Response::new(200, Bytes::new())), None);
         }
         if self.http_api.serves(request, view) {
-            // Its paths are not cleaned, and it has a stricter rule for other origins.
+            // The HTTP API (`/kv`, `/services`) does not clean paths, and has stricter cross-origin rules.
             return Call::waiting(None, self.http_api.begin(request, &self.sites.origins, view));
         }
         let is_own = decoded(&request.path).is_some_and(|path| page::is_own(&path));
@@ -343,7 +344,7 @@ fn is_for_operators(path: &[u8]) -> bool {
         || is_probe(&b"/readyz"[..])
 }
 
-/// Adds the CORS fields to an answer, if one begins.
+/// Adds the CORS headers if the outcome starts a response.
 #[inline]
 fn with_origin(origin: Option<&Bytes>, mut outcome: Outcome) -> Outcome {
     fn add(origin: &Bytes, outcome: &mut Outcome) {

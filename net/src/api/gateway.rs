@@ -26,8 +26,8 @@ pub fn begin(request: &Request, path: &[u8], view: View<'_>) -> Begun {
     }
     let may_be_lent =
         view.identity.is_some_and(|it| !it.common_name.is_empty() && !it.is_first_hand);
-    // A proxy uses its own certificate for all its clients, so that suffices only for calls that
-    // reveal no keys.
+    // The certificate may be that of a proxy, which uses it for all its clients. So it is accepted only for
+    // calls that reveal no keys.
     let is_about_health = matches!(path, b"/v3/quorra/overview" | b"/v3/quorra/findings");
     if may_be_lent && !is_about_health && view.replica.state().v3_auth().is_enabled() {
         return respond(plain_error(400, IGNORED_NAME));

@@ -27,8 +27,10 @@ fn values<'a>(request: &'a Request, name: &'a str) -> impl Iterator<Item = &'a [
 /// How long a member stays unhealthy after a message from its leader that it could not read.
 const UNREADABLE_FOR: Duration = Duration::from_secs(5);
 
-/// Why this member refuses clients, or cannot exchange messages with its leader. A linearizable read can
-/// succeed all the same: it needs only two kinds of message, and only the control connection.
+/// Why this member refuses clients, or cannot exchange messages with its leader.
+///
+/// A linearizable read can succeed all the same: it needs only two kinds of message, and not the peer
+/// connection for large messages.
 fn serving_fault(view: View<'_>) -> Option<&'static str> {
     if let Some(reason) = super::refusal(view) {
         return Some(reason);
@@ -44,7 +46,8 @@ fn serving_fault(view: View<'_>) -> Option<&'static str> {
     if peer.unreadable_at.is_some_and(|at| now.monotonic.since(at) < UNREADABLE_FOR) {
         return Some("cannot read the messages of the leader");
     }
-    // Every start publishes the member, which proves that the leader accepts its proposals.
+    // At every start, a member publishes its name and client URLs through Raft. Once that entry is applied,
+    // the leader is known to accept this member's proposals.
     let is_published = view.replica.state().published_in(me) == Some(view.options.incarnation);
     let led_for = now.wall.0.saturating_sub(view.statistics.leader_since.0);
     let is_overdue = i128::from(led_for) > HEALTH_TIMEOUT.as_nanos().cast_signed();
@@ -77,7 +80,8 @@ pub(super) fn begin(request: &Request, reasons: Reasons, view: View<'_>) -> Begu
         let text = format!(r#"{{"health":"false","reason":"ALARM {name}"}}"#);
         return respond(plain_error(503, &text));
     }
-    // For a load balancer in front of etcd and an importing cluster. etcd ignores the parameter.
+    // `?writable=true` lets a load balancer avoid this cluster while it still imports from etcd, and so
+    // rejects writes. etcd ignores the parameter, so one check works for both.
     if view.replica.is_importing() && values(request, "writable").any(|value| value == b"true") {
         return respond(unhealthy("IMPORT NOT FINISHED", reasons, view));
     }

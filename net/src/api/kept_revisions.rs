@@ -14,13 +14,13 @@ use quorra_core::time::{Duration, Instant};
 
 /// How long a revision of any size is kept after it has left the store.
 const GRACE: Duration = Duration::from_secs(60);
-/// What all revisions may take after that time.
+/// The limit on the total size of the revisions that are kept beyond `GRACE`.
 const BYTES_MAX: usize = if cfg!(test) { 1_500_000 } else { 128 << 20 };
 /// How long a revision is kept while the memory limit rejects writes. No size is exempt, because a few
 /// scattered records can keep many pages resident.
 const SHORT_GRACE: Duration = Duration::from_secs(10);
-/// How many changes one turn measures, copies or frees, and how many changes a visit to a revision
-/// counts as.
+/// How many changes one turn (event-loop iteration) measures, copies or frees. Checking a revision uses up
+/// `VISIT_CHANGES` of them.
 const CHANGES_PER_TURN: usize = if cfg!(test) { 200 } else { 16_384 };
 const VISIT_CHANGES: usize = 128;
 
@@ -38,7 +38,7 @@ pub(crate) struct KeptRevisions {
     visited: Key,
     /// The entry whose copy the last turn did not complete. The next turn continues it.
     copying: Option<Key>,
-    /// Freed in slices.
+    /// Dropped revisions, which are freed a part per turn.
     garbage: Vec<KeptRevision>,
     freed_bytes: usize,
     deadline: Option<Instant>,
@@ -49,7 +49,7 @@ struct Entry {
     shared: Shared,
     /// When it was first seen to have left the store.
     detached: Option<Instant>,
-    /// Zero until the grace time is over and all of it is measured.
+    /// The revision's size. Zero until its grace period is over and it is completely measured.
     bytes: usize,
 }
 

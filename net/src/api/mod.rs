@@ -3,6 +3,13 @@
 //! Each request enters [`Service::begin`] once. It gets an immediate response, or becomes a request
 //! to the replica and an [`Exchange`] that waits for the reply. The exchange
 //! receives each reply and returns the next step. It holds no connection state.
+//!
+//! The *replica* is this member's Raft node with its stores. The *host* connects it to the client connections
+//! and runs the exchanges, and the *driver* does the host's I/O. A *turn* is one event-loop iteration. A body
+//! is *pulled* if the host requests each piece when the connection has room.
+//!
+//! A member is *stalled* if it has stored no writes for seconds although the others commit them, and *cut
+//! off* if it cannot reach a leader.
 
 mod backlog;
 pub mod discovery;
@@ -53,7 +60,7 @@ pub struct View<'a> {
     pub identity: Option<&'a Identity>,
     /// The client's connection and its failed logins, which determine the order of password checks.
     pub asker: Asker,
-    /// About how many bytes that connection may be given without being pulled.
+    /// About how many bytes may be sent to the client's connection now, without waiting for a pull.
     pub room: usize,
     /// The present turn's time.
     pub now: Now,
@@ -152,9 +159,10 @@ impl Outcome {
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Preparation {
-    /// The bytes that were encoded only to measure it. They count for the turn as if they were sent.
+    /// The bytes that were encoded only to find the message's length. They count against the turn's budget as
+    /// if they were sent.
     pub measured_bytes: usize,
-    /// Its length, if it begins with the next piece.
+    /// The message's length, if the message begins with the next piece.
     pub message_bytes: Option<usize>,
 }
 
@@ -276,7 +284,7 @@ pub trait Exchange: std::fmt::Debug {
         Outcome::Wait
     }
 
-    /// Whether its client repeats it at another member if its write is withdrawn.
+    /// Whether the client would retry at another member if this one withdrew the call's pending write.
     fn is_redirectable(&self) -> bool {
         false
     }
@@ -321,7 +329,8 @@ fn not_joined(view: View<'_>) -> &'static str {
     }
 }
 
-/// Why this member serves no clients, if so: it was removed, or another history serves instead.
+/// Why this member serves no clients, if so: it was removed, or it avoids a split brain with another history
+/// (a separately bootstrapped, restored or forced version of its cluster).
 pub(crate) fn refusal(view: View<'_>) -> Option<&'static str> {
     let split = &view.statistics.split;
     let is_removed = split.was_removed || view.replica.accepts_removal();

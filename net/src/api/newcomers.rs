@@ -1,4 +1,5 @@
-//! What `GET /members` on the peer port tells a member without data, besides etcd's list.
+//! The headers that `GET /members` on the peer port adds to etcd's member list. They describe this cluster's
+//! origin and progress to a member that starts without data.
 
 use quorra_core::history::HistoryId;
 use quorra_core::peer_key::PeerKey;
@@ -22,7 +23,8 @@ pub(super) fn annotated(
         response.headers.retain(|(name, _)| !name.eq_ignore_ascii_case(CLUSTER));
         return response.with(CLUSTER, replica.status().cluster.to_string());
     }
-    // A leader's entries have later terms than the initial ones, and a restored state is a base.
+    // The cluster counts as started if a leader has appended an entry, whose term is then above that of the
+    // bootstrap entries, or if the log begins after a snapshot, such as a restored one.
     if raft.last().term > Bootstrap::FOUNDED_BEHIND.term || raft.base().index.0 > 0 {
         response = response.with(STARTED, "true");
     }

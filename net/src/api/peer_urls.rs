@@ -10,7 +10,7 @@ pub(super) const URLS_MAX: usize = 64;
 /// The longest URL: names are at most 253 bytes long (RFC 1035), sockets' paths 108.
 const URL_BYTES_MAX: usize = 512;
 
-/// The URLs trimmed and sorted, as a member's id is hashed over them.
+/// Returns the URLs trimmed and sorted, the form from which a member's ID is hashed.
 ///
 /// # Errors
 /// etcd's message for the first invalid URL. A URL needs a scheme, a host and a port, and no path.

@@ -1,4 +1,5 @@
-//! Recognizes a refused call when its client repeats it here. A mistake changes only a delay.
+//! Recognizes the retries of a refused call, so that each refusal can be delayed by the call's age. Confusing
+//! two calls is harmless: it changes only that delay.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -6,7 +7,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use quorra_core::limits;
 use quorra_core::time::{Duration, Instant};
 
-/// A call that has not returned this long after its refusal went to another member.
+/// A call that is not retried here this soon after its refusal is assumed to have gone to another member.
 const RETURN_TIME: Duration = Duration::from_millis(500);
 
 /// What all attempts of one call have in common.
@@ -43,7 +44,8 @@ pub(crate) struct Retries {
 }
 
 impl Retries {
-    /// Records an attempt, and returns the pause for a call of its age. None if too many are recorded.
+    /// Records an attempt, and returns how long to delay its refusal: `of_age` of the time since the first
+    /// attempt. None if too many calls are recorded.
     pub(crate) fn pause(
         &mut self,
         now: Instant,

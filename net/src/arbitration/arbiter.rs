@@ -1,4 +1,10 @@
-//! One member's arbitration: it tracks announcements, applies the decisions, and maintains its record.
+//! Decides whether this member may serve clients when it meets another history of its cluster (a split
+//! brain).
+//!
+//! A *history* is one line of committed entries, from a bootstrap, a restore or a `--force-new-cluster`
+//! onwards. Members describe theirs in *announcements*. A member *pauses* while it hears a history that takes
+//! precedence. Its history *yields* (stops serving until an operator acts) after a *verdict*: an operator's
+//! decision, or a proof that the other history was forced from it. Verdicts are stored in the `Record`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +19,8 @@ use super::{
     DISPUTES_MAX, Encounter, Explanation, Outcome, PeerLinks, Record, RecordStore, Route, Settings,
 };
 
-/// Members redial each other within 1.5 seconds.
+/// How long a sole member that may have been wiped, or was paused, waits for peers to connect before it
+/// serves. Members redial each other within 1.5 seconds.
 const LISTEN_TIME: Duration = Duration::from_secs(2);
 /// A member that has not been heard for so long has gone.
 const SILENCE: Duration = Duration::from_secs(4);
@@ -55,7 +62,8 @@ pub(crate) struct Arbiter {
     store: Option<Box<dyn RecordStore>>,
     /// `--overrule-history`, until it has taken effect.
     overrule: Option<HistoryId>,
-    /// The route and the trust are part of the key, so that a call cannot displace a response.
+    /// The route and the trust are part of the key, so that an announcement on an incoming connection cannot
+    /// displace one from an address that this member has dialed.
     sightings: BTreeMap<(HistoryId, MemberId, Route, bool), Sighting>,
     /// This member, as of the last review.
     own: Option<Profile>,
@@ -127,7 +135,7 @@ impl Arbiter {
         now >= self.next_review
     }
 
-    /// When the member may serve again.
+    /// The next review, if the member is paused or still listening for peers, and so may begin to serve then.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         (self.listens_until.is_some() || self.record.was_suspended).then_some(self.next_review)
     }
@@ -213,8 +221,11 @@ impl Arbiter {
         Announcement { sent: 0, profile, disputes: Vec::new(), evidence }
     }
 
-    /// A restored member accepts a history that has had a quorum since this start. A host that the
-    /// restore has missed has none. If the member has run in that history, this is a later restore.
+    /// Decides whether this member, restored from a snapshot, may join the announced history.
+    ///
+    /// That history must have had a quorum since this member started, which a leftover host that was not
+    /// restored cannot have. If this member has already run in that history, the restore is newer than the
+    /// history, which is then rejected.
     fn confirm_restore(
         &self,
         now: Instant,
@@ -230,7 +241,7 @@ impl Arbiter {
         }
         let is_running = theirs.service == Service::Serving
             && it.announcement.quorum_silence().is_some_and(|ago| ago < now.since(self.started));
-        // Without a key, a member must trust callers that present its cluster ID.
+        // Without the cluster key, a member must trust callers that present its cluster ID.
         let is_believed = it.is_trusted || !(links.has_key() || links.has_confirmed());
         match it.announcement.listed(replica.id()).is_some_and(|own| own.has_started) {
             true if it.is_trusted => links.reject_history(now, theirs.root()),
@@ -253,7 +264,8 @@ impl Arbiter {
                 continue;
             }
             if theirs.profile.id == own.id {
-                // The caller may run on a copy of a member's data, with verdicts from a recovery drill.
+                // Adopt no verdicts from an incoming handshake. The caller may run on a copy of a member's
+                // data, with verdicts from a recovery drill.
                 if is_trusted && !matches!(route, Route::Call(_)) {
                     self.has_serving_peer |=
                         route == Route::Link && theirs.profile.service == Service::Serving;
@@ -280,7 +292,8 @@ impl Arbiter {
         }
     }
 
-    /// Reverses every verdict against this history, if the operator has named one that stops or pauses it.
+    /// Reverses every verdict against this history, if `--overrule-history` names a history that stops or
+    /// pauses it.
     fn apply_overrule(&mut self, own: &Profile) -> bool {
         let Some(named) = self.overrule else { return false };
         let stored = self.record.disputes.iter().filter(|it| it.is_lost());
@@ -297,7 +310,8 @@ impl Arbiter {
         if applies {
             winners.iter().for_each(|(rival, offered)| self.record.overrule(own, rival, *offered));
         }
-        // A peer with the same flag may have been first. This one must not undo a later decision.
+        // Mark the flag as used even if a peer with the same flag has reversed the verdict first. Otherwise
+        // it could undo a later decision.
         if self.record.verdict(named).is_some_and(|it| it.winner == own.id) {
             self.record.overruled = self.overrule.take();
         }

@@ -1,5 +1,10 @@
 //! What a member does when it hears another history: a pure function of the two announcements.
 //! `docs/clustering.md` has the table.
+//!
+//! A *history* is one line of committed entries, from a bootstrap, a restore or a `--force-new-cluster`
+//! onwards. In the last case it is *forced from* the history whose data it started with. An *announcement* is
+//! a member's description of its history. A *pause* in serving clients ends with its cause, whereas a *stop*
+//! lasts until an operator acts.
 
 use quorra_core::history::Foundation;
 use quorra_core::identity::ClusterId;
@@ -25,7 +30,7 @@ pub(super) enum Cause {
     FewerWrites,
     /// This cluster is unused, and the host of one of its initial members holds keys.
     KeysOnInitialMember,
-    /// A caller says that an operator has decided so, but cannot prove it.
+    /// A caller says that an operator has decided against this history, but cannot prove it.
     Overruled,
 }
 
@@ -33,7 +38,8 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
     let (own, other) = (&ours.profile, &theirs.profile);
     let is_successor = was_forced_from(theirs, ours);
     let has_yielded_to_us = theirs.dispute_with(own.id).is_some_and(|it| it.is_lost());
-    // An old copy that was forced may have got a member's address, and has replaced none of today's members.
+    // Being forced from this history is not enough: an old copy of the data may just have got a member's
+    // address. The other side must be that very member, or have removed one of the current members.
     let has_replaced =
         matches!(route, Route::Address(id) if id == other.member || has_removed_any(theirs, ours));
     if is_successor && has_replaced && !has_yielded_to_us {
@@ -44,7 +50,8 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
     } else if own.cluster != other.cluster {
         awaits_initial_member(ours, theirs, route).then_some(Cause::KeysOnInitialMember)
     } else if own.root() == other.root() {
-        // A forced copy lists its original, so here only a call shows whom the other side counts.
+        // A history that was forced on a copy of a member's data still lists that member, so its list proves
+        // nothing. Only by dialing this member does the other side show that it regards it as its own.
         let is_claimed = is_successor && route == Route::Call(own.member) && other.quorum.is_some();
         is_claimed.then_some(Cause::Quorum)
     } else {
@@ -57,8 +64,9 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
 
 /// Whether `child` was forced from `parent`, once or repeatedly. Only a forced start keeps the cluster key.
 ///
-/// A history names no more than its parent, and below format level 3 not even that. But a forced history has
-/// added all its members except one itself, so only its descendants can know two of them.
+/// A history records only its direct parent, and below format level 3 not even that, so ancestry is also
+/// inferred from members. A forced history starts with one member and adds all others itself. So only its
+/// descendants can know two of its members.
 fn was_forced_from(child: &Announcement, parent: &Announcement) -> bool {
     let (later, earlier) = (&child.profile, &parent.profile);
     let is_known =
@@ -79,15 +87,17 @@ fn counts(one: &Announcement, other: &Announcement) -> bool {
     has_initial_members(other) || running(other).any(is_listed) || has_removed_running(one, other)
 }
 
-/// Why `one` would pause `other`, if it counts it as its own.
+/// Why `other` must pause for `one`, provided that `one` regards the members of `other` as its own.
 fn claim(one: &Announcement, other: &Announcement) -> Option<Cause> {
     let began_empty = began_empty(other) && !one.profile.standing.is_restored();
     let has_more = began_empty && one.evidence.writes > other.evidence.writes;
     one.profile.quorum.map(|_| Cause::Quorum).or_else(|| has_more.then_some(Cause::FewerWrites))
 }
 
-/// Of two sides that would pause each other, whether `one` serves. A removal comes first, as in etcd.
-/// Otherwise a wiped quorum would pause the member with the data after the operator has forced that one.
+/// Of two sides that would pause each other, whether `one` keeps serving.
+///
+/// A side that has removed a running member of the other ranks first, as in etcd. Otherwise a quorum of wiped
+/// members would pause the member with the data, even after its `--force-new-cluster`.
 fn outranks(one: &Announcement, other: &Announcement) -> bool {
     let are_quorums = one.profile.quorum.is_some() && other.profile.quorum.is_some();
     let rank = |side: &Announcement, rival| {
@@ -108,7 +118,7 @@ fn began_empty(side: &Announcement) -> bool {
     side.profile.standing.foundation() == Some(Foundation::EMPTY)
 }
 
-/// A cluster ID is derived from the IDs of the initial members.
+/// Whether the side still has exactly its initial members, from whose IDs the cluster ID is derived.
 fn has_initial_members(side: &Announcement) -> bool {
     let ids = Vec::from_iter(side.evidence.members.iter().map(|it| it.id));
     ids.len() >= side.profile.voters && ClusterId::of(&ids) == side.profile.cluster

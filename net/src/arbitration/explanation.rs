@@ -1,4 +1,7 @@
 //! Explains a conflict between two histories to the operator, in the log and in `doctor`.
+//!
+//! A *history* is one line of committed entries, from a bootstrap, a restore or a `--force-new-cluster`
+//! onwards.
 
 use super::Record;
 use super::decision::Cause;
@@ -9,13 +12,13 @@ use super::profile::{Announcement, Profile, Service};
 pub(crate) enum Outcome {
     /// This member serves no clients.
     Lost,
-    /// The other one serves none.
+    /// The other history serves no clients.
     Won,
     /// Neither gives way to the other.
     Split,
 }
 
-/// Who holds what, and what to do.
+/// Describes a conflict: which data each side holds, and what the operator can do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Explanation {
@@ -31,7 +34,8 @@ pub struct Explanation {
 }
 
 impl Explanation {
-    /// `heard` has each member of the other history that was heard, and at least one.
+    /// `heard` has one announcement for each member of the other history that was heard. It must not be
+    /// empty.
     pub(super) fn new(
         ours: &Profile,
         heard: &[&Announcement],

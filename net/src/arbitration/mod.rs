@@ -1,12 +1,16 @@
 //! Resolves a split brain: when two [histories](quorra_core::history) meet, only one should accept writes.
 //!
-//! Each peer handshake carries an *announcement* of both members. A member that hears another history
-//! serves on, pauses or stops (module `decision`).
+//! A *history* is one line of committed entries, from a bootstrap, a restore or a `--force-new-cluster`
+//! onwards.
+//!
+//! Each peer handshake carries an *announcement* from each side, which describes its history. A member that
+//! hears another history serves on, pauses or stops (module `decision`).
 //!
 //! - A *pause* is computed from what was heard in the last seconds, so it ends with its cause.
-//! - A stop needs a *verdict*: the proof of a forced start, or an operator's decision. The member stores it
-//!   in its [`Record`], and passes it on. Its history has then *yielded*. Verdicts are ordered, and every
-//!   member keeps the greatest for a pair of histories, so an operator overrules one by making a greater one.
+//! - A stop needs a *verdict*: a proof that the other history was made from this one by
+//!   `--force-new-cluster`, or an operator's decision. The member stores it in its [`Record`], and passes it
+//!   on. Its history has then *yielded*. Verdicts are ordered, and every member keeps the greatest for a pair
+//!   of histories, so an operator overrules one by making a greater one.
 //!
 //! A member that has paused or stopped serves no clients, but still takes part in Raft. The exception is a
 //! paused member whose peers serve, because they do not hear the cause. It must not give them a quorum.
@@ -15,7 +19,8 @@
 //!
 //! An announcement is trusted if it was proved with the peer secret or the cluster key. Without a peer
 //! secret, a peer certificate is enough too, and so is a response from an address in the member list. Any
-//! other caller can only pause an unforced cluster of one member without a peer secret.
+//! other caller can only pause a single-member cluster that has no peer secret and did not begin with
+//! `--force-new-cluster`.
 
 mod arbiter;
 mod decision;
@@ -47,11 +52,11 @@ pub struct Settings {
     pub was_removed: bool,
     /// `--force-new-cluster`
     pub has_force_flag: bool,
-    /// That flag has begun a new history, in this start or in one that was interrupted.
+    /// `--force-new-cluster` has begun a new history, in this start or in one that was interrupted.
     pub is_forced: bool,
     /// `--overrule-history`
     pub overrule: Option<HistoryId>,
-    /// `--join-history`, by which an operator confirms a history to a restored member.
+    /// `--join-history`, by which an operator allows a restored member to join that history.
     pub join: Option<HistoryId>,
     /// The member bootstraps alone although it may have been wiped, so it listens for callers before it
     /// serves.
@@ -68,9 +73,9 @@ pub trait RecordStore {
 /// How an announcement has arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Route {
-    /// In the handshake of a caller, which expects this member here.
+    /// In the handshake of an incoming connection. The caller expects to reach the member with the given ID.
     Call(MemberId),
-    /// From the address of this member, which is not connected from anywhere else.
+    /// From the peer URL of the member with the given ID, while that member is not connected from elsewhere.
     Address(MemberId),
     /// On another connection to or from a peer.
     Link,

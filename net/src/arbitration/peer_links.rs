@@ -1,4 +1,8 @@
-//! What the arbiter needs from the peer protocol.
+//! What the arbiter, which resolves a split brain, needs from the peer protocol.
+//!
+//! A *history* is one line of committed entries, from a bootstrap, a restore or a `--force-new-cluster`
+//! onwards. Members describe theirs in *announcements*. Its *root* is the history that generated its cluster
+//! key.
 
 use quorra_core::history::HistoryId;
 use quorra_core::identity::MemberId;
@@ -18,7 +22,7 @@ pub(crate) trait PeerLinks {
     fn abstain(&mut self, abstains: bool);
     /// The latest time since which a quorum of the voters has been heard, if one is connected.
     fn quorum_heard(&self, now: Instant) -> Option<Instant>;
-    /// Whether that is this member, or a connected peer.
+    /// Whether `id` is this member or a connected peer.
     fn is_running(&self, id: MemberId) -> bool;
     /// Whether the operator has given a peer secret.
     fn has_secret(&self) -> bool;
@@ -28,7 +32,7 @@ pub(crate) trait PeerLinks {
     fn has_confirmed(&self) -> bool;
     /// Lets a restored member accept the history with this root, if that began with the same state.
     fn confirm_history(&mut self, now: Instant, root: HistoryId);
-    /// This restored member has run in the history with this root. To accept it would undo the restore,
-    /// and bring back a voter that has forgotten its log.
+    /// Refuses the history with this root, in which this member ran before it was restored. Accepting it
+    /// would undo the restore, and bring back a voter that has forgotten its log.
     fn reject_history(&mut self, now: Instant, root: HistoryId);
 }

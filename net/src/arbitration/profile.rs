@@ -1,5 +1,8 @@
 //! What a member reports about its history.
 //!
+//! A *history* is one line of committed entries, from a bootstrap, a restore or a `--force-new-cluster`
+//! onwards. In the last case it is called *forced*.
+//!
 //! Version 0.4.0 reads a [`Profile`] from the network and from the disk, so its fields are fixed. Newer
 //! facts are in the [`Evidence`].
 
@@ -73,8 +76,8 @@ pub(crate) struct Profile {
 }
 
 impl Profile {
-    /// What follows from a standing alone, which is all that version 0.3.0 sends. The ID is zero unless the
-    /// standing is final.
+    /// Builds a profile from a `Standing` (a member's summary of its data), which is all that version 0.3.0
+    /// sends. The history ID is zero until the member knows its history.
     pub(crate) fn of_standing(
         standing: Standing,
         cluster: ClusterId,
@@ -117,7 +120,8 @@ impl Profile {
         profile.voters = membership.members.values().filter(|it| !it.is_learner).count();
         profile.has_data =
             replica.is_loading_snapshot() || !state.is_unused() || replica.has_unapplied_writes();
-        // This may be a wiped member, and a new cluster of version 0.4.0 yields to any older one.
+        // A sole member may have been wiped. It claims the earliest start time, which matters to peers of
+        // version 0.4.0: there, a new cluster yields to any older one.
         let may_be_wiped = membership.members.len() == 1
             && !profile.is_forced()
             && !profile.standing.is_restored();
@@ -171,7 +175,8 @@ impl Listed {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Evidence {
     pub(super) members: Vec<Listed>,
-    /// The members that the sender has heard of in another history come first.
+    /// The removed members. Those that the sender has heard of in another history come first, so that they
+    /// survive truncation.
     pub(crate) removed: Vec<MemberId>,
     /// The number of v2 and v3 key writes.
     pub(super) writes: u64,
@@ -181,7 +186,7 @@ pub(crate) struct Evidence {
 }
 
 impl Evidence {
-    /// As much as the profile of an earlier version shows.
+    /// Approximates the evidence for a sender of an earlier version, which sends only a profile.
     pub(crate) fn of(profile: &Profile) -> Self {
         let urls = std::slice::from_ref(&profile.peer_url);
         Self {

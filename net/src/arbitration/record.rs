@@ -1,7 +1,11 @@
 //! What a member stores about its history, and about the others that it has met.
 //!
-//! The file is one line of JSON, and a line with its CRC-32C. It is local to the member, so it needs no
-//! format level.
+//! A *history* is one line of committed entries, from a bootstrap, a restore or a `--force-new-cluster`
+//! onwards. In the last case it is *forced from* the history whose data it started with. A history that has
+//! lost a conflict has *yielded*: its members serve no clients.
+//!
+//! The file is one line of JSON, and a line with its CRC-32C. It is local to the member, so it does not
+//! depend on the cluster's format level.
 
 use std::fmt;
 
@@ -23,7 +27,7 @@ pub(crate) enum Reason {
     /// The other history was forced from it. That is proved if it is among [`Record::successors`].
     Succeeded,
     Outlasted,
-    /// An operator's decision, with its number.
+    /// An operator's decision. Each later decision about the same two histories has a higher number.
     Overruled(u32),
 }
 
@@ -32,7 +36,8 @@ pub(crate) enum Reason {
 pub(crate) struct Verdict {
     pub(super) reason: Reason,
     pub(super) winner: HistoryId,
-    /// They have the same cluster ID. Otherwise version 0.4.0 does not accept the verdict from its winner.
+    /// Whether both histories have the same cluster ID. Otherwise version 0.4.0 does not accept the verdict
+    /// from its winner.
     is_related: bool,
 }
 
@@ -63,10 +68,10 @@ pub struct Record {
     pub(super) history: Option<HistoryId>,
     /// The oldest first.
     pub(crate) disputes: Vec<Dispute>,
-    /// Those of them that were proved to have been forced from this history.
+    /// The rivals in `disputes` that were proved to have been forced from this history.
     pub(super) successors: Vec<HistoryId>,
-    /// The member is paused. That decides nothing: the next start only listens for a moment before it
-    /// serves, and accepts `--join-history`.
+    /// The member has paused serving because it hears another history. That is not a verdict: the next start
+    /// only listens for peers briefly before it serves, and accepts `--join-history`.
     pub(super) was_suspended: bool,
     /// The `--overrule-history` that has taken effect. A flag that is left on does so only once.
     pub(super) overruled: Option<HistoryId>,
@@ -133,8 +138,8 @@ impl Record {
         self.disputes.iter().any(Dispute::is_lost)
     }
 
-    /// Whether `--join-history` may set the member's data aside for this history. A flag that was left
-    /// on must not do that to a member that serves.
+    /// Whether `--join-history` may move the member's data to a separate directory, in order to join
+    /// `target`. A flag that was left on must not do that to a member that serves.
     #[must_use]
     pub fn may_leave_for(&self, target: HistoryId) -> bool {
         let has_won = self.verdict(target).is_some_and(|it| it.winner != target);
@@ -161,7 +166,8 @@ impl Record {
         self.disputes.iter().find(|it| it.rival.id == rival).map(|it| it.verdict)
     }
 
-    /// Keeps a verdict, unless it has a greater one. At the limit, the oldest victory is forgotten.
+    /// Stores a verdict, unless a greater one about `rival` is stored. At the limit, the oldest dispute that
+    /// this history has won is forgotten first.
     pub(super) fn add(&mut self, rival: &Profile, verdict: Verdict) {
         if self.verdict(rival.id) >= Some(verdict) {
             return;
@@ -192,7 +198,7 @@ impl Record {
         );
     }
 
-    /// Begins the record of this history, unless it describes that one.
+    /// Resets the record for `history`, unless it already describes that history.
     pub(super) fn describe(&mut self, history: HistoryId) {
         if self.history != Some(history) {
             let (overruled, had_force_flag) = (self.overruled, self.had_force_flag);

@@ -1,4 +1,7 @@
 //! Combines records, statuses and drain keys into one state for each instance.
+//!
+//! In the service catalog, a *record* lists an instance for consumers, a *status* says why a running instance
+//! is not listed, and a *drain key* says that an operator has taken it out of service.
 
 use std::collections::BTreeMap;
 

@@ -21,7 +21,7 @@ pub use status::{State, Status};
 pub const DEFAULT_PREFIX: &str = "/skydns/internal/svc/";
 const DRAIN_SUFFIX: &str = "/drain";
 
-/// The counterpart among the health keys of a record's key, or of a prefix of records.
+/// Maps a record's key, or a prefix of records, to its counterpart below `/quorra/health`.
 #[must_use]
 pub fn health_key(key: &str) -> String {
     // The catalogs at `a/` and `/a/` must not share their keys.

@@ -86,7 +86,7 @@ impl Address {
         matches!(self.host, Host::Ip(_))
     }
 
-    /// Without brackets.
+    /// The host, without brackets around an IPv6 address.
     #[must_use]
     pub fn host(&self) -> String {
         match &self.host {
@@ -176,7 +176,7 @@ pub struct Record {
     pub address: Address,
     /// Labels for templates and Prometheus.
     pub metadata: Metadata,
-    /// Whether its writer obeys the drain key.
+    /// Whether its writer obeys the drain key, with which an operator takes the instance out of service.
     pub is_drainable: bool,
     /// Whether the metadata is in the field `Metadata`, which version 0.4.0 and the gRPC resolver read.
     pub has_legacy_metadata: bool,

@@ -1,4 +1,5 @@
-//! The value of the keys that describe an instance without a record.
+//! The value of the keys that describe a service instance while it has no *record*, the key that lists it for
+//! consumers.
 
 use serde::{Deserialize, Serialize};
 

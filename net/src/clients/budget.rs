@@ -123,7 +123,7 @@ impl Budget {
         self.weigh_due(connection, standing.due_bytes);
         let after = standing.held_bytes;
         let before = std::mem::replace(&mut connection.held_bytes, after);
-        // A favourite's turn may be over although it has held nothing at all.
+        // Even without a change: a favourite that has buffered nothing at all must lose that role.
         if before != after || self.favourite.is_some() {
             self.changed(now, id, before, after);
         }
@@ -253,7 +253,8 @@ impl Budget {
         self.next_look = Some(now.monotonic + LOOK_INTERVAL);
         let patience = if self.is_exceeded() { PATIENCE_BEYOND } else { PATIENCE };
         let patience = self.shortage_patience.filter(|_| !is_wanted).unwrap_or(patience);
-        // A connection that waits for room cannot make progress, so it is spared up to twice the budget.
+        // A connection that waits for room cannot make progress, so it is spared unless all buffers together
+        // exceed twice the budget.
         let spared = self.held_bytes <= 2 * self.bytes_max;
         let favourite = self.favourite.map(|favourite| favourite.id);
         let is_unmoving = |(id, holder): &(&ConnectionId, &Holder)| {

@@ -1,5 +1,5 @@
-//! One client connection: its protocol, once detected, and its open calls. The machine defines the
-//! type of a call.
+//! One client connection: its protocol, once detected, and its open calls. Its owner, a member or a proxy,
+//! defines the type of a call.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -111,7 +111,7 @@ impl<C> Connection<C> {
         }
     }
 
-    /// The same, but only these sites may open a WebSocket.
+    /// Restricts which sites may open a WebSocket on this connection.
     pub(crate) fn for_sites(self, sites: Arc<Sites>) -> Self {
         Self { sites: Some(sites), ..self }
     }

@@ -1,8 +1,9 @@
 //! The life of a client's connection, from its first byte to its end: the same on a member and on a
 //! proxy.
 //!
-//! A machine owns its [`Clients`] and handles their events ([`Server`]). This module decides when a
-//! connection is read, paused, reported as writable, timed out and closed.
+//! A *machine* (the I/O-free logic of a member or a proxy) owns its [`Clients`] and handles their events
+//! ([`Server`]). Its *driver* does the I/O, and a *turn* is one event-loop iteration. This module decides
+//! when a connection is read, paused, reported as writable, timed out and closed.
 //!
 //! # Invariants
 //! - A connection is in each queue at most once, and has at most one timer.
@@ -44,7 +45,7 @@ pub(crate) struct Clients<C> {
     pub(crate) budget: Budget,
     /// Connections with unprocessed events or input.
     ready: VecDeque<ConnectionId>,
-    /// Connections with room for more of a pulled response.
+    /// Connections with room for more of a response that is produced on demand (pulled).
     pub(crate) pullable: VecDeque<ConnectionId>,
     /// Connections with output that has not been reported to the driver.
     writable: Vec<ConnectionId>,
@@ -166,7 +167,7 @@ pub(crate) trait Server {
         work
     }
 
-    /// Goes on with the connections that earlier turns have left, as far as this one allows.
+    /// Resumes the connections with work left over from earlier turns, up to this turn's limit.
     fn advance_ready(&mut self, now: Now) {
         let mut work = 0;
         for _ in 0..self.parts().0.ready.len() {
@@ -333,8 +334,8 @@ pub(crate) trait Server {
     }
 }
 
-/// Makes sure that a connection's next deadline is seen. A timer that comes too early costs less
-/// than moving it with every byte: it is set again then.
+/// Sets a connection's timer, but only ever moves it earlier. A timer that fires too early is set again,
+/// which costs less than moving it with every byte.
 fn set_timer<C>(
     timers: &mut BTreeSet<(Instant, ConnectionId)>,
     id: ConnectionId,

@@ -7,8 +7,8 @@ use super::gzip;
 
 /// The size of a message's prefix: the compression flag and the length.
 pub const PREFIX_BYTES: usize = 5;
-/// The room for an incomplete message grows by this many times what has arrived. With doubling, a large
-/// message would be copied twice more.
+/// The buffer of an incomplete message grows by up to this multiple of the bytes received. Mere doubling
+/// would copy a large message twice more.
 const GROWTH: usize = 8;
 
 /// Appends the prefix of a message of this length.
@@ -121,7 +121,7 @@ struct Prefix {
 }
 
 impl Prefix {
-    /// None if it is not all there.
+    /// Decodes the prefix at the start of `bytes`. None if the prefix is incomplete.
     fn read(bytes: &[u8], bytes_max: usize, packs: bool) -> Result<Option<Self>, MessageError> {
         let Some([flag, length @ ..]) = bytes.first_chunk::<PREFIX_BYTES>() else {
             return Ok(None);

@@ -1,4 +1,7 @@
 //! Schedules and runs the work that takes more than one slice.
+//!
+//! A *slice* is one call of `Store::work`, which visits a limited number of keys. A write is *blocked* while
+//! it needs more slices. A *sweep* frees the versions that a compaction has made obsolete.
 
 use alloc::vec::Vec;
 
@@ -10,7 +13,8 @@ use crate::plant::Bug;
 use crate::store::WorkId;
 
 impl Store {
-    /// Returns the response if it is complete, and otherwise queues the tasks that fill its holes.
+    /// Returns the response if it is complete, and otherwise queues the tasks that compute its missing parts
+    /// (holes).
     pub(super) fn assemble(&mut self, work: WorkId, carried: Carried) -> Option<Answer> {
         if carried.tasks.is_empty() {
             return Some(carried.answer);

@@ -1,4 +1,7 @@
 //! The writes of the store, which take effect atomically and in log order.
+//!
+//! A large write runs in *slices*, each with a budget of keys to visit. While it is unfinished (*blocked*),
+//! no other write may be applied.
 
 use super::assembly::Hole;
 use super::evaluation::{self, Evaluation, Task};
@@ -52,7 +55,8 @@ impl Store {
 
     /// Revokes a lease, and deletes its keys in one revision, in key order. Returns like [`Self::apply`].
     ///
-    /// If `granted_at` is given, a lease with the same ID that another entry has granted counts as not found.
+    /// If `granted_at` is given, a lease with the same ID that a log entry at another index has granted
+    /// counts as not found.
     pub fn revoke(
         &mut self,
         id: LeaseId,
@@ -72,7 +76,7 @@ impl Store {
         self.begin_write(Blocked { work, evaluation, is_cancelled: false })
     }
 
-    /// The mistake of [`crate::plant::Bug::FallenRevision`].
+    /// Implements [`crate::plant::Bug::FallenRevision`], a deliberate bug that the simulator must detect.
     pub(crate) fn forget_compacted_revision(&mut self) {
         if self.compact_revision() == self.revision() {
             self.content.history.forget_revision();
@@ -101,8 +105,8 @@ impl Store {
         }
         self.content.statistics.compacted = self.content.authorship.time;
         let before = core::mem::replace(&mut self.content.compact_revision, revision);
-        // Skip the hash while an earlier compaction is not swept. A sweep waits for pending hashes, so a
-        // series of compactions could otherwise delay it indefinitely.
+        // Skip the hash while an earlier compaction has not freed its old versions yet. That sweep waits for
+        // pending hashes, so a series of compactions could otherwise delay it indefinitely.
         if self.content.remembered.is_on && self.content.compaction.is_done(before) {
             let task = Task::Hash(Hashing::new(revision, before, true));
             self.tasks.push_back(Queued { work, hole: Hole::new(), task, client: 0 });

@@ -18,7 +18,7 @@ impl Families {
         self.gauges(name, help, [(&[][..], value)]);
     }
 
-    /// The same for each of some labels.
+    /// Adds a gauge with one series for each set of labels.
     pub(super) fn gauges<'a>(
         &mut self,
         name: &str,
@@ -40,7 +40,7 @@ impl Families {
         self.counters(name, help, [(&[][..], value)]);
     }
 
-    /// The same for each of some labels.
+    /// Adds a counter with one series for each set of labels.
     pub(super) fn counters<'a>(
         &mut self,
         name: &str,
@@ -61,7 +61,7 @@ impl Families {
         self.histograms(name, help, [(&[][..], value)]);
     }
 
-    /// The same for each of some labels.
+    /// Adds a histogram with one series for each set of labels.
     pub(super) fn histograms<'a>(
         &mut self,
         name: &str,

@@ -250,7 +250,7 @@ fn process(families: &mut Families, view: View<'_>) {
     families.gauge("os_fd_limit", "The file descriptor limit.", limit);
 }
 
-/// What etcd does not have.
+/// The `quorra_*` metrics, which etcd does not have.
 fn own(families: &mut Families, view: View<'_>) {
     let supported = view.replica.levels().supported().to_string();
     let build = [

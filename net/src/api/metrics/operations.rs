@@ -1,4 +1,4 @@
-//! Continuous backup and a live import.
+//! The metrics of the continuous backup, and of a live import from a running etcd cluster.
 
 use quorra_core::store::live_import::Phase;
 use quorra_core::time::WallTime;

@@ -63,7 +63,7 @@ fn sizes(families: &mut Families, view: View<'_>) {
     gauges.into_iter().for_each(|(name, help, value)| families.gauge(name, help, value));
 }
 
-/// What the v3 store was asked for, under the two names that each has in etcd 3.4.
+/// The operation counters of the v3 store, each under both of its names in etcd 3.4.
 fn operations(families: &mut Families, counted: v3::Statistics) {
     let counters = [
         ("put", counted.puts),

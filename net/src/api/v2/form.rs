@@ -52,8 +52,8 @@ impl<'a> Form<'a> {
         fields.find(|(field, _)| field[..] == *name.as_bytes()).map(|(_, value)| &value[..])
     }
 
-    /// Parses the body if its media type is that of a form. Returns the error, if any. Malformed
-    /// media type parameters are one, although the body is still parsed.
+    /// Parses the body if its media type is that of a form. Returns the error, if any. Malformed media type
+    /// parameters count as an error, although the body is still parsed.
     fn parse_body(&mut self, request: &'a Request) -> Option<String> {
         let field = request.headers.first("content-type").unwrap_or_default();
         let (name, wrong) = media::parse(field);

@@ -103,7 +103,7 @@ fn put_node(out: &mut BytesMut, node: &NodeView, at: WallTime, put_value: &mut P
     }
 }
 
-/// A node's fields before its list.
+/// Writes the fields that precede a node's list of children.
 fn put_head(out: &mut BytesMut, node: &Seen<'_>, at: WallTime, put_value: &mut PutValue<'_>) {
     put_key(out, node);
     if let Some(value) = node.value {
@@ -122,7 +122,7 @@ pub(super) fn put_key(out: &mut BytesMut, node: &Seen<'_>) {
     }
 }
 
-/// What is between a node's value and its list.
+/// Writes the fields between a node's value and its list of children.
 pub(super) fn put_rest(out: &mut BytesMut, node: &Seen<'_>, at: WallTime) {
     if node.directory {
         put_name(out, "dir");
@@ -144,7 +144,7 @@ pub(super) fn put_rest(out: &mut BytesMut, node: &Seen<'_>, at: WallTime) {
     }
 }
 
-/// A node's fields behind its list.
+/// Writes the fields that follow a node's list of children.
 pub(super) fn put_tail(out: &mut BytesMut, node: &Seen<'_>) {
     for (name, index) in
         [("modifiedIndex", node.modified_index), ("createdIndex", node.created_index)]
@@ -233,7 +233,7 @@ pub(in crate::api) fn piece_of(text: &[u8], most: usize) -> usize {
     if text.len() <= most {
         return text.len();
     }
-    // Cut before a byte that is no continuation byte. Four of those in a row are invalid anyway.
+    // Cut before a byte that starts a character. Four continuation bytes in a row are invalid anyway.
     let begins = |place: &usize| text[*place] & 0b1100_0000 != 0b1000_0000;
     (most - LONGEST_CHARACTER + 1..=most).rev().find(begins).unwrap_or(most)
 }

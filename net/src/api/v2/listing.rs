@@ -28,7 +28,7 @@ pub(super) struct Printer {
 enum Printed {
     /// Nothing.
     Nothing,
-    /// A node up to its list.
+    /// A node's fields before its list of children.
     Head,
     /// A node up to this place in its value.
     Value(usize),

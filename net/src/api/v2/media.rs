@@ -52,7 +52,7 @@ fn wrong_parameters(text: &[u8]) -> Option<&'static str> {
     None
 }
 
-/// The name of a parameter, and what is behind it.
+/// Parses one parameter. Returns its name and the remaining text.
 fn parameter(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     let text = text.strip_prefix(b";")?.trim_ascii_start();
     let (name, rest) = token(text);
@@ -70,7 +70,7 @@ fn parameter(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     Some((name.to_ascii_lowercase(), behind))
 }
 
-/// What is behind a quoted string whose opening quote was taken.
+/// Returns the text after a quoted string. `text` starts after the opening quote.
 fn behind_quoted(text: &[u8]) -> Option<&[u8]> {
     let mut index = 0;
     loop {

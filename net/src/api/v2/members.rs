@@ -1,7 +1,8 @@
 //! `/v2/members` and `/v2/machines`.
 //!
-//! What a change needs is checked in etcd's order: the id of the path, the media type, the body;
-//! then, by the replica, `--strict-reconfig-check`, and at apply whether the change makes sense.
+//! A membership change is validated in etcd's order: the ID in the path, the media type, and the body. The
+//! replica then enforces `--strict-reconfig-check`, and checks the change against the member list when it is
+//! applied.
 
 use bytes::{Bytes, BytesMut};
 use quorra_core::identity::MemberId;

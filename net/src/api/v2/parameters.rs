@@ -102,7 +102,7 @@ impl Parameters {
             Method::Post => Ask::Write { write: self.create(path, true), brief },
             Method::Put => Ask::Write { write: self.put(path), brief },
             Method::Delete => Ask::Write { write: self.delete(path), brief },
-            // A quorum read beats a watch.
+            // With both `quorum` and `wait`, the request is a quorum read and not a watch.
             Method::Get if self.wait && !self.quorum => Ask::Watch(Watch {
                 path,
                 recursive: self.recursive,

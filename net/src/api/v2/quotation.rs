@@ -45,7 +45,8 @@ impl Quotation {
         lengths.filter(|length| *length >= LONG_BYTES).sum()
     }
 
-    /// Writes a string with its quotes; if it is long, takes it and all of `out` for later.
+    /// Writes a quoted string. A long one is instead queued unescaped, after the contents of `out`, which
+    /// move to the queue too.
     pub(super) fn put_string(&mut self, out: &mut BytesMut, text: &Bytes) {
         if text.len() < LONG_BYTES {
             return json::put_string(out, text);

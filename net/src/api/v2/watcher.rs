@@ -28,14 +28,14 @@ const PIECE_BYTES: usize = 32 << 10;
 #[derive(Debug, Default)]
 pub(super) struct Watcher {
     waiting: VecDeque<(Rc<Event>, Share)>,
-    /// The rest of the first of them, once its printing has begun.
+    /// The unsent part of the first waiting event, once its encoding has begun.
     rest: Option<Box<dyn LazyBody>>,
     /// No event follows the queued ones.
     is_over: bool,
 }
 
 impl Watcher {
-    /// Without the events themselves, which count in the backlog.
+    /// This watcher's memory, without the events themselves, which the shared `Backlog` counts.
     pub(super) fn held_bytes(&self) -> usize {
         let begun = self.rest.as_ref().zip(self.waiting.front());
         let printed =
@@ -58,7 +58,8 @@ impl Watcher {
         self.waiting.push_back((event, share));
         match self.waiting.len() {
             1 => Outcome::Speak,
-            // A turn may queue far more than it pulls, so send twice this event's size to catch up.
+            // One event-loop iteration may queue far more than `on_pull` sends. So send twice this event's
+            // size now, to catch up.
             _ if view.room > 0 => Outcome::Data(self.print(view.room.min(2 * bytes), now)),
             _ => Outcome::Wait,
         }

@@ -1,4 +1,8 @@
 //! `quorra.Admin`: starts and reports backups and a live import. Both need the role `root`.
+//!
+//! A live import copies a running etcd cluster, the *source*. To finish, it *fences* the source, so that the
+//! source rejects writes. Afterwards this cluster *watches* the source: it checks the fence, and keeps
+//! imported leases alive while clients renew them there.
 
 use quorra_core::replica::Request as ReplicaRequest;
 use quorra_core::store::command::Body;
@@ -12,7 +16,7 @@ use crate::grpc::{Code, Status};
 use crate::procedures::import::SourceNotes;
 use crate::proto::admin::{ImportRequest, ImportResponse};
 
-/// With more leases, a status does not look for the longest TTL.
+/// With more leases than this, the import status does not search them for the longest TTL.
 const SCANNED_LEASES_MAX: usize = 10_000;
 
 pub(super) const METHODS: &[Method] = &[
@@ -54,14 +58,17 @@ fn import(request: Unread<'_, ImportRequest>, call: Context<'_>) -> Next<ImportR
     })
 }
 
-/// Without the watch, a lease that is renewed only at the source expires here while its holder goes on.
-/// That no renewal has been seen proves nothing: the next one may be most of a TTL away.
+/// Refuses to end the watch on the source while clients may still renew leases there.
+///
+/// Such a lease would expire here while its holder still relies on it. Having seen no renewal proves nothing:
+/// the next one may be most of a TTL away.
 fn check_no_renewals(view: View<'_>) -> Result<(), Status> {
     let state = view.replica.state();
     let Some(watch) = state.source_watch().filter(|_| state.shares_leases_with_source()) else {
         return Ok(());
     };
-    // Unlike the status, this counts during an election too, because the command would wait for a leader.
+    // Unlike `import_status`, use the last observation even during an election, because the command would
+    // wait for a leader and then take effect.
     let is_current = watch.contact == Contact::Answering && watch.observed.unverified.is_empty();
     let obstacle = match watch.observed.renewed_leases.first().filter(|_| is_current) {
         Some(lease) => {
@@ -81,7 +88,8 @@ fn check_no_renewals(view: View<'_>) -> Result<(), Status> {
     Err(Status::new(Code::FailedPrecondition, reason))
 }
 
-/// Why the fence of an import that is over is not known to be as it should. Empty if it is.
+/// Why the state of the source's fence cannot be confirmed after a finished or aborted import. Empty if it is
+/// confirmed, or there is nothing to confirm.
 pub(in crate::api) fn unverified(view: View<'_>) -> String {
     let state = view.replica.state();
     let is_open =
@@ -100,7 +108,8 @@ pub(in crate::api) fn unverified(view: View<'_>) -> String {
     .into()
 }
 
-/// Where the data is while `snapshot save` is refused. Empty if it is not, or if there is no complete copy.
+/// Tells the operator where a complete copy of the imported data is, while the import forbids `snapshot
+/// save`. Empty if snapshots are allowed, or there is no such copy.
 fn last_copy(view: View<'_>) -> String {
     match view.replica.state().source_watch().filter(|_| view.replica.import_forbids_snapshot()) {
         Some(watch) if !watch.is_partial => "the source's users are unknown, so clients cannot save the \
@@ -124,7 +133,7 @@ pub(super) fn import_status(view: View<'_>) -> ImportResponse {
     };
     let watch = state.source_watch().cloned().unwrap_or_default();
     let (seen, unverified) = (watch.observed, unverified(view));
-    // What the source was last seen to do says nothing about the present.
+    // Observations of the source may be outdated unless the watch on it works right now.
     let is_current = import.phase == Phase::Finished && unverified.is_empty();
     let renewed = seen.renewed_leases.iter().filter(|_| is_current);
     let notes = SourceNotes::of(&import.origin);

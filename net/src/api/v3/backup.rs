@@ -35,7 +35,7 @@ fn millis(time: Option<WallTime>) -> i64 {
     time.map_or(0, |time| time.0 / 1_000_000)
 }
 
-/// None unless the cluster is backed up.
+/// The time span to which the backup can restore. None unless the cluster is backed up.
 pub(super) fn window(view: View<'_>) -> Option<BackupWindow> {
     let Health { progress, complete, .. } = view.replica.backup_health()?;
     let progress = progress.unwrap_or_default();

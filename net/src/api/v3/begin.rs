@@ -24,7 +24,7 @@ pub(super) fn check_served(route: Route, view: View<'_>) -> Result<(), Status> {
     Ok(())
 }
 
-/// Checks the call's metadata (reference, section 4), and returns its deadline.
+/// Checks the call's metadata, and returns its deadline.
 pub(super) fn check_metadata(
     format: Format,
     flow: Flow,
@@ -41,8 +41,9 @@ pub(super) fn check_metadata(
     view.statistics.requests.versions.count(version, flow != Flow::Unary);
     let needs_leader = format.metadata(headers, "hasleader") == Some(b"true");
     if needs_leader && !has_leader(view) {
-        // Clients give up a stream at "no leader". They outlive a restart of etcd, which accepts no
-        // call before its first leader, so here they must get an error that they retry.
+        // Clients abandon a stream at "no leader". A restarting etcd never returns that, because it accepts
+        // no call before it has a leader. So until its first leader, this member returns an error that
+        // clients retry.
         return Err(match view.statistics.leader {
             None if flow == Flow::BidiStream => Status::new(Code::Unavailable, STARTING),
             _ => errors::of_replica(replica::Failure::NoLeader),
@@ -51,7 +52,8 @@ pub(super) fn check_metadata(
     Ok(timeout.map(|timeout| view.now.monotonic + timeout))
 }
 
-/// A leader that does not hear this member is of no use to its clients.
+/// Whether a leader is known and can be reached. One that does not hear this member cannot serve its
+/// requests.
 pub(super) fn has_leader(view: View<'_>) -> bool {
     view.replica.raft().leader().is_some() && !view.replica.is_cut_off()
 }

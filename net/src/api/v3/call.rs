@@ -52,14 +52,14 @@ struct Call {
     redirect: Redirect,
 }
 
-/// Whether a call can be sent to another member.
+/// Whether the call may be refused with the error that makes etcd's Go client retry at another member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Redirect {
     /// Its client would not repeat it, or it may have had an effect.
     Never,
     /// Only if the replica reports that its request is in no log.
     IfUnlogged,
-    /// It waits for the cluster, and changes no data.
+    /// The call waits for the cluster but changes no data, so a retry is always safe.
     Always,
     /// The replica was asked nothing, and the call is refused at this time.
     At(Instant),
@@ -117,7 +117,7 @@ fn begin(
 
 impl Exchange for Call {
     fn on_reply(&mut self, reply: Reply, view: View<'_>) -> Outcome {
-        // Only a call's first request counts, because a later one may follow a write.
+        // Redirect only at the first reply. By a later one, the call may already have written something.
         let redirect = std::mem::replace(&mut self.redirect, Redirect::Never);
         if redirect != Redirect::Never && matches!(reply.outcome, Err(Failure::NoLeader)) {
             return self.end(Err(redirect::status()), view);
@@ -161,7 +161,8 @@ impl Exchange for Call {
     }
 
     fn on_stall(&mut self, view: View<'_>) -> Outcome {
-        // After a recovery, the next attempt succeeds here too.
+        // A delayed refusal is sent at once when this member recovers, because the retry can now succeed here
+        // too.
         match (self.redirect, view.replica.is_impaired()) {
             (Redirect::Always, true) | (Redirect::At(_), false) => {
                 self.end(Err(redirect::status()), view)

@@ -12,8 +12,8 @@ use crate::grpc::Status;
 use crate::proto::{self, Declared, ResponseHeader};
 
 const NANOSECONDS: i64 = 1_000_000_000;
-/// The size limit of a request with URLs. Every two bytes can decode to a URL before their number
-/// is checked.
+/// The size limit of a request with URLs. It bounds the memory for decoding: an empty URL takes only two
+/// bytes, and the number of URLs is checked afterwards.
 const URLS_BYTES_MAX: usize = 128 << 10;
 
 pub(super) fn list(

@@ -1,4 +1,4 @@
-//! Every error of the v3 API: its code and its text, in one place (reference, section 12).
+//! Every error of the v3 API: its code and its text, in one place.
 
 use quorra_core::format::Level;
 use quorra_core::replica::Failure;
@@ -265,7 +265,7 @@ fn of_membership(refusal: MembershipError) -> (Code, &'static str) {
         MembershipError::TooManyLearners => {
             (Code::FailedPrecondition, "etcdserver: too many learner members in cluster")
         }
-        // etcd loses the code of this one.
+        // etcd returns this error without a specific gRPC code.
         MembershipError::NotEnoughStarted => {
             (Code::Unknown, "etcdserver: re-configuration failed due to not enough started members")
         }

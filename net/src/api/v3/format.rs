@@ -21,7 +21,7 @@ pub(in crate::api) enum Format {
 }
 
 impl Format {
-    /// A field of a call's metadata; the gateway hands on those with a prefix.
+    /// A field of a call's metadata. Gateway clients send it as a header with the prefix `grpc-metadata-`.
     pub(super) fn metadata<'a>(self, headers: &'a Headers, name: &str) -> Option<&'a [u8]> {
         match self {
             Self::Grpc => headers.first(name),
@@ -90,7 +90,7 @@ impl Format {
             Self::Grpc => proto::operations(body).ok_or_else(|| {
                 Status::new(Code::Internal, "grpc: error unmarshalling request: malformed message")
             }),
-            // Each is one object, or two.
+            // Each operation or comparison takes one or two JSON objects.
             Self::Json => Ok(memchr::memchr_iter(b'{', body).count() / 2),
         }
     }
@@ -161,7 +161,7 @@ pub(super) fn of_member(view: View<'_>) -> Header {
     }
 }
 
-/// Appends a message behind its prefix.
+/// Appends a message with gRPC's length prefix.
 fn put_framed(out: &mut BytesMut, message: &impl Message) {
     let bytes = message.encoded_len();
     out.reserve(grpc::PREFIX_BYTES + bytes);

@@ -39,7 +39,7 @@ struct KeepAlives {
     told: u32,
     /// The client sends no more.
     is_complete: bool,
-    /// It is a plain HTTP request, whose status has not been sent.
+    /// The call is a plain HTTP request to the gateway, and its HTTP status has not been sent yet.
     awaits_status: bool,
 }
 

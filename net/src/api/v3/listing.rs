@@ -22,7 +22,7 @@ use crate::proto::{self, Header, RangeEnd};
 
 /// The most keys that one pull visits.
 const VISITS_MAX: usize = 2_000;
-/// Keys in the first message at most (etcd); each has room for twice as many as the one before.
+/// The most keys in the first message, as in etcd. The limit doubles with each further message.
 const FIRST_KEYS_MAX: usize = 10;
 
 #[derive(Debug)]
@@ -31,7 +31,7 @@ struct Listing {
     range: Range,
     /// The auth revision at which the client was authorized.
     rules: Option<u64>,
-    /// Once the keys are counted.
+    /// The progress of the scan. None until the keys are counted.
     counted: Option<Counted>,
 }
 
@@ -56,7 +56,7 @@ pub(super) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun 
         Ok(parsed) => parsed,
         Err(status) => return (stream.end(Err(status), view), None),
     };
-    // The keys are copied, or they would keep the whole request for as long as its client likes.
+    // Copy the range's bounds, or they would keep the whole request buffer alive until the stream ends.
     range.interval = range.interval.detached();
     let count = Range { count_only: true, limit: 0, ..range.clone() };
     let mut replica_request = replica::Request::Read(Read::V3Range { range: count, serializable });
@@ -71,7 +71,8 @@ pub(super) fn begin(stream: Stream, request: &Request, view: View<'_>) -> Begun 
     (Outcome::Ask(Box::new(replica_request)), Some(Box::new(listing)))
 }
 
-/// Only in the order of keys, and unfiltered.
+/// Parses the request, and refuses custom sort orders and revision filters. Also returns whether the read is
+/// serializable.
 fn parsed(request: proto::RangeRequest) -> Result<(Range, bool), Status> {
     const NONE: i32 = 0;
     const ASCEND: i32 = 1;
@@ -154,7 +155,8 @@ impl Exchange for Listing {
 }
 
 impl Listing {
-    /// Ends the stream, because the state in which the keys were counted is fenced or was replaced.
+    /// Ends the stream, because the state in which the keys were counted has diverged from the quorum's, or
+    /// is replaced by a snapshot.
     fn give_up(&self, view: View<'_>) -> Outcome {
         self.stream.end(Err(errors::of_replica(replica::Failure::LeaderChanged)), view)
     }

@@ -14,7 +14,7 @@ use crate::statistics::{Histogram, Requests};
 /// A service of gRPC.
 #[derive(Debug)]
 pub(super) struct Service {
-    /// With its package.
+    /// The full name, such as `etcdserverpb.KV`.
     pub(super) name: &'static str,
     pub(super) methods: &'static [Method],
 }
@@ -29,7 +29,8 @@ pub(super) struct Method {
     /// It changes state if it succeeds, so cross-origin calls are refused.
     pub(super) changes: bool,
     pub(super) is_on_learners: bool,
-    /// An operator needs it to find out why a member refuses clients, and it shows no keys.
+    /// The method is served even while the member refuses clients, because it helps to find out why and shows
+    /// no keys.
     pub(super) is_diagnostic: bool,
     /// The permission needed if a unary method responds without a request to the replica. The
     /// replica authorizes the requests that it gets by itself.
@@ -63,7 +64,7 @@ pub(super) enum Flow {
     BidiStream,
 }
 
-/// A method, as a request has reached it.
+/// The method that a request calls, and the wire format of the call.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::api) struct Route {
     pub(super) service: &'static Service,
@@ -101,7 +102,7 @@ pub(super) const fn reads(name: &'static str, handler: &'static dyn Handler) -> 
     }
 }
 
-/// The same for one that changes something.
+/// Like `reads`, for a method that changes state.
 pub(super) const fn changes(name: &'static str, handler: &'static dyn Handler) -> Method {
     Method { changes: true, ..reads(name, handler) }
 }

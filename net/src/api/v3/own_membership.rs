@@ -1,4 +1,5 @@
-//! `POST /rejoin/..` on the peer port: how a wiped member replaces itself without a user.
+//! `POST /rejoin/..` on the peer port: how a wiped member replaces itself in the member list without a user's
+//! credentials.
 //!
 //! The caller must have a verified peer certificate, and may change only members on the hosts that
 //! this certificate names. To add a learner it needs a ticket, which it gets only while a member at

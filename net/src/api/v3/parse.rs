@@ -1,7 +1,6 @@
 //! Validates wire requests and converts them to the core's types, which cannot be invalid.
 //!
-//! Rules are checked in etcd's order (reference, sections 5.2 to 5.6), because the client sees only
-//! the first violation.
+//! Rules are checked in etcd's order, because the client sees only the first violation.
 
 use bytes::Bytes;
 use prost::Message;

@@ -17,7 +17,8 @@ use crate::grpc::{Code, Status};
 use crate::http::Headers;
 
 const ATTEMPTS: u32 = 100;
-/// With a pause of this fraction of a read's age, its attempts outlast 100 request timeouts.
+/// A refusal is delayed by the time since the call's first attempt, divided by this. The pauses then grow so
+/// that all attempts together outlast 100 request timeouts.
 const AGE_DIVISOR: u32 = 13;
 
 pub(super) fn status() -> Status {
@@ -45,7 +46,7 @@ pub(super) fn unary_pause(
 ) -> Duration {
     let outlasts_timeouts = !route.changes()
         || matches!(route.method.name, "LeaseGrant" | "LeaseRevoke" | "Authenticate" | "Alarm");
-    // A stalled member lets no client wait.
+    // A stalled member (one that cannot store writes) keeps the pause short, so that clients move on.
     if !outlasts_timeouts || view.replica.is_stalled() {
         return pause(view);
     }

@@ -1,4 +1,4 @@
-//! Which methods there are (reference, section 2), and how a path finds one.
+//! The table of all v3 methods, and their lookup by gRPC or gateway path.
 //!
 //! A unary method is three things: its messages in [`crate::proto`], its function in its service's
 //! module, and its row here.
@@ -157,7 +157,7 @@ const ELECTION: &[Method] = &[
     changes("Resign", &Unary(concurrency::resign)).at(&["/election/resign"]),
 ];
 
-/// etcd has no reflection service. Its two versions differ only in their names.
+/// gRPC reflection, which etcd lacks. Its versions `v1` and `v1alpha` differ only in their names.
 const REFLECTION: &[Method] = &[reads(
     "ServerReflectionInfo",
     &lasting::<ServerReflectionRequest, ServerReflectionResponse>(BidiStream, |stream, _, _| {
@@ -171,7 +171,7 @@ fn writes(counted: &Requests, _: Code) -> &Histogram {
     &counted.changes
 }
 
-/// All methods in the order of their places: service, name and gRPC's type.
+/// The service, name and gRPC type of every method, in the order of `Route::place`.
 pub(crate) fn methods() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
     let kind = |method: &Method| match method.handler.signature().flow {
         Flow::Unary => "unary",
@@ -265,7 +265,8 @@ mod tests {
         assert!(route_of_path(b"").is_none() && route_of_path(b"/kv/nothing").is_none());
     }
 
-    /// Members, quorractl and the simulator share the declarations, and would share a mistake.
+    /// Members, quorractl and the simulator share the message declarations, so only a comparison with etcd's
+    /// schema can reveal a mistake in them.
     #[test]
     fn every_method_message_and_enum_is_as_in_etcds_contract() {
         let contract = include_str!("../../../../conformance/wire_v3.json");

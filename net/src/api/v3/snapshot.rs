@@ -1,8 +1,8 @@
 //! `Snapshot`: streams the state as an etcd snapshot file.
 //!
-//! The file shows one point in time, and is generated while the client downloads it ([`Export`]).
-//! The download blocks compaction of the history that it needs. If a compaction is waiting, a very
-//! slow download is aborted.
+//! The file shows one point in time, and is generated while the client downloads it ([`Export`]). The
+//! download holds a *pin*, which blocks compaction of the history that it needs. If a compaction is waiting,
+//! a very slow download is aborted.
 //!
 //! While only v2 authentication is enabled, any client may take a snapshot. It then includes the v2
 //! keys and users only if the caller has the v2 role `root`.
@@ -23,7 +23,7 @@ use crate::grpc::{Code, Status};
 use crate::http::Request;
 use crate::proto::{self, SnapshotResponse};
 
-/// The length of a part, but for the last ones (etcd).
+/// The number of file bytes in each message except the last ones, as in etcd.
 const PART_BYTES: usize = 32 << 10;
 /// How often to retry starting the export while that is not possible.
 const TRY_INTERVAL: Duration = Duration::from_millis(20);

@@ -26,10 +26,12 @@ use crate::proto::Declared;
 /// that reaches no quorum expects no election, and needs one check less.
 const LOOKS_WITHOUT_LEADER_MAX: u32 = 3;
 
-/// How long a stalled member waits before it refuses a watch. Some clients open the next one at once.
+/// How long a stalled member (one that cannot store writes) waits before it refuses a watch. Some clients
+/// open the next one at once.
 const REFUSAL_DELAY: Duration = Duration::from_secs(1);
 
-/// The handler of a method with an exchange of its own: a stream, or a call that waits for others.
+/// The handler of a method that implements `Exchange` itself: a stream, or a call such as `Lock` that waits
+/// for other clients.
 pub(super) struct Lasting {
     signature: Signature,
     begin: fn(Stream, &Request, View<'_>) -> Begun,
@@ -74,7 +76,7 @@ pub(super) struct Stream {
     is_counted: Cell<bool>,
     /// Its answer has begun.
     speaks: bool,
-    /// A message was announced and is not complete, so no line with an error can follow.
+    /// A message is partly sent, so the gateway cannot append a JSON line with an error.
     pub(super) is_within_message: bool,
     deadline: Option<Instant>,
     /// The periodic leader check, if the client requires a leader (`hasleader`).
@@ -164,7 +166,8 @@ impl Stream {
         }
     }
 
-    /// Whether its client opens it again at its next endpoint, without an error for the program.
+    /// Whether the client library would reopen the stream at its next endpoint, without reporting an error to
+    /// the application.
     pub(super) fn is_redirectable(&self) -> bool {
         self.is_go_client && self.lookout.is_none()
     }
@@ -174,7 +177,7 @@ impl Stream {
         self.end(Err(self.unavailable(view)), view)
     }
 
-    /// The same for a stream that has not begun, after a pause.
+    /// Like `send_away`, but for a stream that has not begun, and only after a pause.
     pub(super) fn refuse(self, view: View<'_>) -> Begun {
         let moves_on = self.is_go_client || self.format == Format::Grpc && self.lookout.is_some();
         let pause = if moves_on { redirect::pause(view) } else { REFUSAL_DELAY };
@@ -182,8 +185,8 @@ impl Stream {
         redirect::refuse(self, status, pause, view)
     }
 
-    /// etcd's clients report "no leader" to a program that has asked for that, and resume a watch at
-    /// another endpoint after any other such error.
+    /// The error that sends a client away. It is "no leader" only if the client requires a leader, because
+    /// etcd's clients pass that to the application. After other such errors they resume elsewhere.
     fn unavailable(&self, view: View<'_>) -> Status {
         match self.lookout {
             Some(_) => errors::of_replica(Failure::NoLeader),

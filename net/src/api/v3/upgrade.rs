@@ -33,7 +33,7 @@ fn timestamp(millis: i64) -> String {
     String::from_utf8_lossy(&text).into_owned()
 }
 
-/// What this member knows.
+/// The state of the upgrade, as far as this member knows it.
 pub(super) fn status(view: View<'_>) -> UpgradeResponse {
     let (state, levels, now) = (view.replica.state(), view.replica.levels(), view.now.monotonic);
     let is_pending = state.level() < levels.supported();

@@ -8,12 +8,14 @@
 //! predecessor**, so each deletion wakes one contender. A call that fails, or whose client
 //! disconnects, deletes its key. Otherwise all later contenders would wait for its lease to expire.
 //!
-//! That deletion can arrive late, when a repeated call with the same lease already holds the lock. So a
-//! call deletes only the version of the key that it wrote, and a call that finds its key adopts it by
-//! writing it again. It skips that write if this member granted that version, as no deletion can follow.
+//! That deletion can arrive late, when a repeated call with the same lease already holds the lock. So a call
+//! deletes only the version of the key that it wrote, and a call that finds its key adopts it by writing it
+//! again. It skips that write if a call at this member has won with that version, because a successful call
+//! deletes nothing.
 //!
-//! A member that is stalled or cut off ends the calls that wait, but leaves their keys, as a crash would.
-//! Their clients repeat them elsewhere. Only a lease that was granted for the call is still revoked.
+//! A member that is stalled (cannot store writes) or cut off from the leader ends the calls that wait, but
+//! leaves their keys, as a crash would. Their clients repeat them elsewhere. Only a lease that was granted
+//! for the call is still revoked.
 //!
 //! As in etcd, errors of the underlying requests have the code `Unknown`, with their usual text.
 
@@ -59,7 +61,7 @@ struct Contender {
     prize: Prize,
     name: Bytes,
     value: Bytes,
-    /// Zero until it is granted.
+    /// The lease ID. If the client gave none, it is zero until a lease is granted for the call.
     lease: i64,
     /// The lease was granted for this call.
     has_own_lease: bool,
@@ -84,7 +86,7 @@ enum Candidacy {
     Leasing,
     /// The key is being put.
     Entering,
-    /// It existed, and is being written again.
+    /// The key already existed, and is being written again.
     Adopting(Entered),
     /// The predecessor is being looked up.
     Looking,
@@ -237,8 +239,8 @@ impl Exchange for Contender {
             Some(revision) => write(queue::abandon(&self.key, revision)),
             None => return Left::Nothing,
         };
-        // The caller's permissions may be gone, so the member acts. It only undoes this call's own
-        // write.
+        // The caller's permissions may be gone, so the member uses its own identity. It only undoes this
+        // call's own write.
         Left::Ask(Box::new(authorization::by_client(
             &Credential::Known(Caller::Member),
             replica_request,
@@ -265,7 +267,8 @@ impl Contender {
         ask(&self.credential, write(txn), view)
     }
 
-    /// Learns where the key stands. Also returns its mod revision, if it has to be adopted.
+    /// Reads the result of `queue::enter`. Returns the key's mod revision if the key must be adopted, and
+    /// whether it is first in the queue.
     fn entered(&mut self, answer: Answer, view: View<'_>) -> (Option<i64>, Entered) {
         let Answer::Txn { revision, succeeded, answers } = answer else {
             unreachable!("a transaction is answered by one")

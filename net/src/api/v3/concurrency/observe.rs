@@ -101,7 +101,8 @@ impl Exchange for Observer {
 
     fn on_pull(&mut self, bytes: usize, view: View<'_>) -> Outcome {
         let mut out = BytesMut::new();
-        // A fenced member must not serve its state. All watches are woken once it is repaired.
+        // The state must not be served while it is fenced (diverged, or being replaced by a snapshot). All
+        // watches are woken afterwards.
         while out.len() < bytes && !view.replica.is_fenced() {
             match self.next(view) {
                 Next::Said(record, revision) => {

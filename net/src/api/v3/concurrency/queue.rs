@@ -41,7 +41,7 @@ pub(super) fn enter(name: &[u8], key: &Bytes, value: &Bytes, lease: i64) -> Txn 
     }
 }
 
-/// Gives a contender's key another value, if it is still the one that this revision has created.
+/// Sets the value of a contender's key, if its create revision is still `revision`.
 pub(super) fn proclaim(key: &Bytes, revision: i64, value: &Bytes, lease: i64) -> Txn {
     let lease = (lease != 0).then_some(lease);
     let success = vec![put(key, value, lease)];
@@ -50,7 +50,7 @@ pub(super) fn proclaim(key: &Bytes, revision: i64, value: &Bytes, lease: i64) ->
     Txn { compares, success, failure: Vec::new() }
 }
 
-/// Removes it, on the same condition.
+/// Deletes a contender's key, if its create revision is still `revision`.
 pub(super) fn leave(key: &Bytes, revision: i64) -> Txn {
     let removal = DeleteRange { interval: Interval::Key(key.clone()), previous: false };
     let success = vec![Op::DeleteRange(removal)];

@@ -120,7 +120,8 @@ impl Client {
         Err(Error::Interrupted)
     }
 
-    /// The credential for the next request. None if users or roles have changed meanwhile.
+    /// The credential for the next request. None if users or roles have changed during the password check,
+    /// which must then be repeated.
     async fn identify(&mut self) -> Result<Option<Credential>, Error> {
         let Credential::Password(login) = &self.credential else {
             return Ok(Some(self.credential.clone()));

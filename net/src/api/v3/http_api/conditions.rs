@@ -22,7 +22,7 @@ pub(super) struct Conditions {
 #[derive(Debug)]
 enum Tags {
     Any,
-    /// Without the tags that cannot match.
+    /// The listed revisions, without the tags that can never match.
     Revisions(Vec<i64>),
 }
 
@@ -89,8 +89,11 @@ impl Conditions {
         self.matches(revision) && !self.excluded.as_ref().is_some_and(|it| it.contain(revision))
     }
 
-    /// Comparisons that imply [`Self::hold`]. A transaction has no "or", so of several tags in `If-Match`
-    /// they accept one: `seen` if that is listed. If they fail at a revision that holds, try again with it.
+    /// Transaction comparisons that imply [`Self::hold`].
+    ///
+    /// A transaction has no "or", so only one of the tags in `If-Match` is compared: `seen` if it is listed,
+    /// or else the first. If the comparisons fail although the key's revision satisfies the headers, the
+    /// caller retries with that revision as `seen`.
     pub(super) fn compares(&self, key: &Interval, seen: i64) -> Vec<Compare> {
         use CompareResult::{Equal, Greater, NotEqual};
         let mut compares = Vec::from_iter(self.required.as_ref().map(|tags| match tags {

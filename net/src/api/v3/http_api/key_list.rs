@@ -11,7 +11,7 @@ use super::response;
 use crate::api::v2::json::{piece_of, put_number, put_text};
 use crate::http::{Body, LazyBody};
 
-/// The JSON around a key and its value, about.
+/// The approximate size of the JSON around one key and its value.
 const FRAME_BYTES: usize = 48;
 
 pub(super) fn body(RangeAnswer { records, detail, more, .. }: RangeAnswer, revision: i64) -> Body {

@@ -1,7 +1,7 @@
 //! The HTTP API: v3 keys below `/kv` and the service catalog below `/services`, without base64.
 //!
-//! A request becomes a short sequence of the requests that gRPC calls make to the replica. So the replica
-//! decides about permissions, and the host about limits.
+//! A request becomes a short sequence of the requests that gRPC calls make to the replica. So the same
+//! permissions and client limits apply.
 //!
 //! | module | job |
 //! | --- | --- |
@@ -166,7 +166,7 @@ impl HttpApi {
         }
     }
 
-    /// None unless it serves the request, and that is for keys or services.
+    /// Describes a request for the audit log. None unless this API serves it and it is for keys or services.
     pub(crate) fn describe(&self, request: &Request, view: View<'_>) -> Option<Description> {
         if !is_addressed(request)
             || !self.serves(request, view)

@@ -25,7 +25,7 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 const TTL_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 /// As in `quorractl catalog register`.
 const INSTANCE_TTL_SECONDS: u64 = 10;
-/// The longest name and address fit.
+/// Large enough for the longest valid service name and address.
 const SERVICE_PATH_BYTES_MAX: usize = 1 << 10;
 const METADATA_BYTES_MAX: usize = 64 << 10;
 const DASHBOARD_RECORDS_MAX: u64 = 20_000;
@@ -207,7 +207,8 @@ fn selection<'a>(
     Ok((keys, Action::Services(selection.into()), query))
 }
 
-/// The body is the metadata, or an object with only the field `metadata`, as a list has it.
+/// The body is the metadata, or an object with only the field `metadata`, as in the response of `GET
+/// /services/NAME`.
 fn metadata(body: &[u8]) -> Result<Option<Metadata>, Error> {
     const EXPECTED: &str = "the body must be a JSON object of metadata, such as {\"zone\": \"a\"}";
     if body.len() > METADATA_BYTES_MAX {

@@ -1,4 +1,4 @@
-//! The parameters of a URL. As in the path, a `+` is a plus.
+//! The parameters of a URL. As in the path, a `+` is literal, and does not stand for a space.
 
 use std::borrow::Cow;
 use std::ops::RangeInclusive;

@@ -98,7 +98,8 @@ pub(super) fn value(record: &Record, revision: i64) -> Response {
         }
         None => (value, Body::Full(Bytes::copy_from_slice(value))),
     };
-    // The type is only a hint, so the beginning decides. That may end within a character.
+    // The media type is only a hint, so only the start of the value is checked for UTF-8. That part may end
+    // in the middle of a character.
     let media_type = match str::from_utf8(start) {
         Err(it) if it.error_len().is_some() || start.len() == value.len() => {
             "application/octet-stream"

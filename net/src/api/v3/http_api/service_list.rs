@@ -1,4 +1,5 @@
-//! The JSON of `GET /services`. The keys are parsed in slices, and then the instances are written in slices.
+//! The JSON of `GET /services`. The keys are parsed, and then the instances written, in small steps
+//! (*slices*), so that a large catalog does not stall the event loop.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,13 +20,14 @@ const SLICE_BYTES: usize = 32 << 10;
 const INSTANCE_BYTES: usize = 256;
 /// Further invalid keys are only counted.
 const SKIPPED_MAX: usize = 100;
-/// Of an invalid key, and of the reason, which may quote its value.
+/// The length at which a reported invalid key is cut, and also the reason, which may quote the key's value.
 const SKIPPED_CHARACTERS_MAX: usize = 500;
 
 /// The parts of a JSON text.
 type Parts = Box<dyn Iterator<Item = String>>;
 
-/// `health` is none if the caller may not read the health keys.
+/// `health` is none if the caller may not read the health keys, which describe the instances that get no
+/// traffic.
 pub(super) fn body(
     selection: Selection,
     records: RangeAnswer,

@@ -1,4 +1,8 @@
-//! The operations below `/services`. For a user who may not read the health keys, they use only the records.
+//! The operations below `/services`.
+//!
+//! An instance's *record* is the key that lists it for consumers. It may also have two *health keys*: a
+//! *status* while it is registered but not listed, and a *drain key* while an operator keeps it out of
+//! service. For a user who may not read the health keys, only the records are used.
 
 use bytes::Bytes;
 use quorra_core::replica::{self, Read, Request};
@@ -28,7 +32,7 @@ pub(super) struct Selection {
 }
 
 impl Selection {
-    /// None if the list does not depend on them.
+    /// The range of health keys to read. None if the list does not depend on them.
     pub(super) fn health_keys(&self) -> Option<Interval> {
         let has_counts = !self.is_one_service && !self.is_for_prometheus;
         (self.shows_all || has_counts)
@@ -136,7 +140,8 @@ impl Registration {
         let metadata = metadata.clone().or_else(|| found.metadata()).unwrap_or_default();
         let mut record = Record::new(address.clone(), metadata.clone());
         record.is_drainable = found.is_drained.is_some();
-        // This also proves that a drained instance can be resumed.
+        // Encoding validates the record. That matters for a drained instance too, which needs a valid record
+        // when it is resumed.
         let record = record.encode()?;
         let is_drained = found.is_drained == Some(true);
         let (key, value, current, expected) = if is_drained {

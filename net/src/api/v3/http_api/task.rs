@@ -1,4 +1,5 @@
-//! Runs an `async` function as an exchange.
+//! Runs an `async` function as an `Exchange`: the state machine of a pending request, which the host (the
+//! member's event loop) drives.
 //!
 //! There is no executor. The function leaves a demand in its [`Port`] and suspends. The task passes that
 //! on to the host, and polls again when the host has the result.
@@ -27,7 +28,8 @@ use crate::http::{Body, LazyBody, Method, Request, Response};
 
 /// The memory of a waiting function, without the text of its request.
 const WAITING_BYTES: usize = 3 << 10;
-/// The host abandons a call that had a deadline and has none any more.
+/// A distant deadline that replaces an expired one, because the host abandons a call that neither ends nor
+/// sets a new deadline.
 const IDLE_DEADLINE: Duration = Duration::from_secs(3600);
 
 type Replied = Result<replica::Response, Failure>;
@@ -114,7 +116,8 @@ impl Port {
     }
 }
 
-/// Refuses a request that this member is known not to serve, while it is certain that nothing has happened.
+/// Refuses a request up front if this member is known to be unable to serve it. At this point the client can
+/// still be told that nothing was changed.
 pub(super) fn check_member(is_stale: bool, view: View<'_>) -> Result<(), Error> {
     let replica = view.replica;
     let has_lost_leader = replica.raft().leader().is_none() && view.statistics.leader.is_some();
@@ -140,8 +143,10 @@ pub(super) struct Task {
     /// The revision of `wait`.
     waits_after: Option<i64>,
     request_bytes: usize,
-    /// Whether a large body is made within the budget of a turn. One change may end thousands of waits,
-    /// and a list of services takes work that produces no output.
+    /// Whether a large body is produced under the work limit of each event-loop iteration.
+    ///
+    /// That is needed for waits, because one change may end thousands of them, and for service lists, whose
+    /// parsing produces no output.
     is_paced: bool,
     is_head: bool,
     body: Option<Box<dyn LazyBody>>,
@@ -219,7 +224,8 @@ impl Task {
 
     pub(super) fn end(&mut self, result: Result<Response, Error>, view: View<'_>) -> Outcome {
         self.function = None;
-        // A loop that goes on from the revision of an error must not skip a change.
+        // A polling client may pass an error's revision to its next `wait`. So report none above the revision
+        // that it waited after, or it would skip changes.
         let revision = view.replica.state().revision().min(self.waits_after.unwrap_or(i64::MAX));
         let mut response = self.style.finish(result, revision);
         self.count(response::code_of(response.status), view);

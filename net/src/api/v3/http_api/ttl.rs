@@ -20,7 +20,7 @@ use crate::api::View;
 use crate::api::v3::unary::unasked;
 use crate::lease_tag::{is_lease_of, tag_of};
 
-/// Keys of a deleted prefix that are searched for leases, in one turn.
+/// The most keys of a deleted prefix that are searched for leases to revoke.
 const VISITS_MAX: usize = 2_000;
 /// Leases that one request revokes. Each takes a log entry before the response.
 const RELEASES_MAX: usize = 32;
@@ -28,10 +28,11 @@ const RELEASES_MAX: usize = 32;
 pub(super) struct LeasedPut<'a> {
     pub(super) key: &'a Bytes,
     pub(super) value: &'a Bytes,
-    /// The key that the lease is named for. A drained instance keeps the lease of its record.
+    /// The key whose checksum is in the lease ID. It differs from `key` for a drained service instance, whose
+    /// status key uses the lease of its catalog record.
     pub(super) owner: &'a Bytes,
     pub(super) ttl: u64,
-    /// They held when the key was read.
+    /// The conditions of the write. They held when the key was read.
     pub(super) compares: Vec<Compare>,
     pub(super) also: Option<Op>,
 }
@@ -39,7 +40,7 @@ pub(super) struct LeasedPut<'a> {
 pub(super) struct Stored {
     pub(super) revision: i64,
     pub(super) mod_revision: i64,
-    /// As granted.
+    /// The TTL in seconds as granted, which may exceed the requested one.
     pub(super) ttl: u64,
 }
 
@@ -85,7 +86,7 @@ impl LeasedPut<'_> {
     async fn renew(&self, client: &mut Client, lease: LeaseId) -> Result<Option<u64>, Error> {
         let wanted = self.ttl;
         let has_ttl = move |view: View<'_>| {
-            // A grant raises a TTL to at most one and a half election timeouts, rounded up.
+            // A grant raises a short TTL to a minimum, which is at most 1.5 election timeouts, rounded up.
             let least = (view.replica.election_timeout() * 3 / 2).as_secs_f64().ceil() as u64;
             let found = view.replica.state().v3().lease(lease);
             found.is_some_and(|it| (wanted..=wanted.max(least)).contains(&it.ttl))
@@ -183,8 +184,8 @@ pub(super) async fn release_deleted(client: &mut Client, keys: Interval, revisio
     }
 }
 
-/// The first of `keys` as they were before the write at `revision`. The write itself could return them only
-/// to a user with read permission.
+/// The first records in the range `keys`, as they were before the write at `revision`. The write itself could
+/// return them only to a user with read permission.
 fn records_before(keys: Interval, revision: i64, view: View<'_>) -> Vec<Record> {
     let store = view.replica.state().v3();
     let is_kept = (store.compact_revision()..store.revision()).contains(&(revision - 1));

@@ -1,7 +1,7 @@
 //! `?wait=N`: a watch that ends at the first change after a revision.
 //!
-//! The history is searched in slices from that revision on. After that, the replica reports from where
-//! there may be a change.
+//! The store's history is searched from that revision on, a limited part per turn (event-loop iteration).
+//! After that, a watch at the replica reports each revision from which the search must resume.
 
 use std::sync::Arc;
 

@@ -92,7 +92,8 @@ fn sum(results: &[TopResponse], limit: usize) -> ClusterTopResponse {
         for row in &result.rows {
             let new = || Load { name: row.name.clone(), error: Some(error), ..Load::default() };
             let sum = sums.entry(&row.name).or_insert_with(new);
-            // The row's own margin replaces that of a name without a counter.
+            // `sum.error` began with each member's error margin for names that it did not count. This member
+            // did count the name, so use the row's margin instead.
             sum.error = sum.error.map(|it| (it - result.error.unwrap_or(0.0)).max(0.0));
             add(&mut sum.error, row.error);
             add(&mut sum.writes, row.writes);

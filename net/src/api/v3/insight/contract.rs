@@ -56,7 +56,7 @@ fn service(name: &str, methods: &[Method], source: &str) -> String {
         file += &format!("  rpc {}({request}) returns ({stream}{response});\n", method.name);
     }
     file += "}\n";
-    // Order and comments are the source's, all else is the descriptors'.
+    // The order and the comments come from the Rust source, and everything else from the descriptors.
     let source = source.lines();
     let source = source.skip_while(|line| !line.contains("package \"quorra\"")).skip(1);
     let mut fields = [].iter();

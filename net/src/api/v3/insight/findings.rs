@@ -459,7 +459,8 @@ fn advice(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>) {
     let Some(usage) = view.statistics.trends.usage else { return };
     let (store, held) = (view.replica.state().v3(), view.replica.status().counted_bytes);
     let part = |bytes| format!("{} of {}", megabytes(bytes), megabytes(held));
-    // Many tiny keys also take far more than their bytes, with no old version among them.
+    // Per-key overhead alone can make tiny keys look like a small part of the storage. So also require more
+    // uncompacted revisions than keys.
     let revisions = store.revision() - store.compact_revision().max(1);
     if usage.present < held / 4 && revisions.unsigned_abs() > store.live_keys() as u64 {
         let evidence = format!("The current keys and values take only {}.", part(usage.present));

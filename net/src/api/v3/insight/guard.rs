@@ -53,7 +53,8 @@ pub(super) struct Guard {
 impl Guard {
     pub(super) fn new(right: Right, format: Format, headers: &Headers, view: View<'_>) -> Self {
         let v3 = match authorization::credential(format, headers, view) {
-            // The name in a certificate counts for the calls that the gateway lets pass with one.
+            // Calls open to any user accept a certificate's name even through the gateway, which has already
+            // refused the calls for which it does not trust the certificate.
             Credential::None if right == Right::V3(Need::Name) => {
                 authorization::credential(Format::Grpc, headers, view)
             }
@@ -61,7 +62,7 @@ impl Guard {
         };
         let length = headers.first("authorization").map_or(0, <[u8]>::len);
         let said = match right {
-            // What is too long for a token is not kept as a password either.
+            // The size limit of tokens also applies to passwords, because a long-lived call keeps them.
             Right::V3(Need::Name) if length <= authorization::TOKEN_BYTES_MAX => {
                 v2::said(headers, view)
             }
@@ -91,9 +92,9 @@ impl Guard {
 
     /// Fails unless the member has a state that may be shown.
     pub(super) fn check_state(&self, view: View<'_>) -> Result<(), Status> {
-        // A member that has not caught up may lack the current permissions, and a fenced one may
-        // have wrong data. The overview must still explain a bootstrap or a repair that does not
-        // end.
+        // A member that has not caught up may lack the current permissions, and a fenced one (diverged, or
+        // loading a snapshot) may have wrong data. The overview must still explain a bootstrap or a repair
+        // that does not end.
         let can_explain = view.replica.knows_members() || view.replica.is_repairing();
         let is_overview = self.right == Right::V3(Need::Name) && can_explain;
         if !is_overview && (!view.replica.has_caught_up() || view.replica.is_fenced()) {

@@ -117,7 +117,7 @@ struct Call<Q: Query> {
     stream: Stream,
     guard: Guard,
     query: Q,
-    /// The query may keep all of its request alive.
+    /// The request's size. It counts as held memory, because `query` may share the request's buffer.
     request_bytes: usize,
     state: Q::State,
     stage: Stage,
@@ -135,7 +135,7 @@ struct Call<Q: Query> {
 enum Stage {
     Time,
     Permission,
-    /// The client's limit.
+    /// The client's rate limit, which may delay the call.
     Admission,
     Room,
 }
@@ -207,7 +207,7 @@ impl<Q: Query> Call<Q> {
         let is_metered =
             !view.replica.state().client_limits().is_empty() || view.statistics.top.is_counting();
         if is_metered && self.scan.is_some() && !self.is_admitted {
-            // The host applies limits to requests for the replica. This one needs no work there.
+            // Client limits apply only to requests to the replica, so submit one that causes no work there.
             (self.stage, self.is_admitted) = (Stage::Admission, true);
             return Ok(Outcome::Ask(Box::new(ReplicaRequest::Read(Read::CaughtUp))));
         }
@@ -259,7 +259,8 @@ impl<Q: Query> Exchange for Call<Q> {
             Ok(Some(response)) => {
                 let mut out = BytesMut::new();
                 self.stream.put(&mut out, &response, view);
-                // Not `Said`, which the host takes to be cheap: it would make hundreds in a turn.
+                // Not `Outcome::Said`: that counts as cheap, so hundreds of these responses would be built in
+                // one event-loop iteration.
                 Outcome::Data(out.freeze())
             }
             Ok(None) => Outcome::Wait,

@@ -15,11 +15,13 @@ use crate::options::Options;
 use crate::proto::insight::{Line, MemberSeriesRequest, Plot, SeriesRequest, SeriesResponse};
 use crate::statistics::{Figure, PLOTS, Statistics, Survey};
 
-/// Begins a request to a peer that is a `SeriesRequest`, and not a `TopRequest`. No protobuf message
-/// begins with this byte, so version 0.3.0 declines the request.
+/// The first byte of a request to a peer, if it is a `SeriesRequest` and not a `TopRequest`.
+///
+/// No protobuf message begins with this byte, so version 0.3.0, which expects a `TopRequest`, declines it.
 const SERIES_TAG: &[u8] = &[0];
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// With the limit on concurrent requests, this also limits the traffic that clients cause between peers.
+/// How often to check for the peer's response. With the limit on concurrent requests, this also limits the
+/// traffic that clients cause between peers.
 const POLL: Duration = Duration::from_millis(100);
 
 impl Query for SeriesRequest {

@@ -1,4 +1,5 @@
-//! The state of all members as this one sees it, from the vitals that each has sent recently.
+//! The state of all members as this one sees it, from the *vitals* (periodic statistics) that each has sent
+//! recently.
 
 use quorra_core::identity::MemberId;
 use quorra_core::raft::RoleName;

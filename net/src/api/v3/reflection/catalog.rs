@@ -100,7 +100,7 @@ impl Draft {
                 let name = format!("_{}", field.name);
                 described.oneof_decl.push(OneofDescriptorProto { name });
             }
-            // A map is a list of such messages.
+            // Protobuf represents a map as a repeated nested message whose name ends with `Entry`.
             let is_entry = name.contains('.') && name.ends_with("Entry");
             described.options = is_entry.then_some(MessageOptions { map_entry: true });
         }

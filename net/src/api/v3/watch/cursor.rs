@@ -135,7 +135,8 @@ impl Cursor {
         let (mut next, fragment_bytes) = (events.next, self.options.fragment.then_some(bytes_max));
         page.put_events(id, self.stage == Stage::Behind, fragment_bytes);
         if page.events.dropped_bytes.is_some() {
-            // The stream sends it before anything else, so it counts as delivered.
+            // Revision `next` is too large to encode at once. The stream sends it in parts before anything
+            // else, so the cursor can already move past it.
             let (interval, options) = (self.interval.clone(), self.options);
             let selection = Selection { interval, options, format: page.format, fragment_bytes };
             let header = Header { revision: next, ..page.header };

@@ -1,8 +1,8 @@
 //! Sends a revision that is too large to encode at once.
 //!
-//! Clients resume after the last revision that they saw, so it is one message unless the watch asks for
-//! fragments. A message begins with its length. Its events are therefore encoded twice, in slices: to
-//! measure them, and to send them.
+//! Clients resume after the last revision that they saw, so a revision must be one message unless the watch
+//! asks for fragments. A message begins with its length. Its events are therefore encoded twice, in slices:
+//! to measure them, and to send them.
 
 use std::sync::Arc;
 
@@ -145,7 +145,7 @@ impl LargeResponse {
         Ok(preparation)
     }
 
-    /// Returns its length, with the framing.
+    /// Encodes the head of the measured message. Returns the message's full length, with the framing.
     fn begin_message(&mut self) -> Result<usize, Status> {
         let (events_bytes, mut head) = (std::mem::take(&mut self.measured_bytes), BytesMut::new());
         let (bytes, revision) = (self.answer.bytes() + events_bytes, self.answer.header.revision);

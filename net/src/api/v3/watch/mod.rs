@@ -47,8 +47,8 @@ const ANSWERS_MAX: usize = 64;
 const NOTICES_MAX: usize = 1_000;
 /// The pause between two such batches.
 const NOTICES_PAUSE: Duration = Duration::from_millis(100);
-/// How long a cut-off member serves a new stream whose client could switch endpoints. It can still
-/// send older events.
+/// How long a member that cannot reach a leader serves a new stream before it sends the client to another
+/// endpoint. Until then it can still deliver older events.
 const CUT_OFF_STAY: Duration = Duration::from_millis(500);
 /// The memory of a watch here and in the store, without its keys.
 const WATCH_BYTES: usize = 512;
@@ -173,7 +173,7 @@ impl Exchange for Watches {
             }
             Ok(other) => unreachable!("{other:?} does not answer a watch"),
             Err(failure) => match self.opening.filter(|_| failure == Failure::TooManyRequests) {
-                // Clients keep all their watches on one stream, and would give them all up with it.
+                // Refuse only this watch. Ending the stream would cost the client all its other watches too.
                 Some(id) => {
                     let refused = self.refuse(id, TOO_MANY_REQUESTS, view);
                     self.go_on(id, refused, view)
@@ -218,7 +218,8 @@ impl Exchange for Watches {
         if let Some(large) = self.large.take() {
             return self.send_slice(large, bytes, view);
         }
-        // A fenced member must not serve its state. All watches are woken once it is repaired.
+        // The state must not be served while it is fenced (diverged, or being replaced by a snapshot). All
+        // watches are woken afterwards.
         if view.replica.is_fenced() {
             return Outcome::Wait;
         }
@@ -312,8 +313,10 @@ impl Watches {
         self.answers.is_empty() && self.awake.is_empty() && self.large.is_none()
     }
 
-    /// The Go client resumes a watch behind its last event, which a compaction may have passed. A
-    /// progress notification lets it resume at the present revision instead.
+    /// Sends a final progress notification before the client is sent to another member.
+    ///
+    /// The Go client resumes a watch after its last event, whose revision may be compacted by now. The
+    /// notification lets it resume at the current revision instead.
     fn last_progress(&mut self, view: View<'_>) -> Outcome {
         let store = view.replica.state().v3();
         let is_needed = self.stream.is_redirectable()

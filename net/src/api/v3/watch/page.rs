@@ -1,4 +1,4 @@
-//! The output of one pull of a watch stream, bounded in size and in work.
+//! One batch of a watch stream's output, built when the connection has room. It is limited in size and work.
 
 use bytes::{Bytes, BytesMut};
 
@@ -21,7 +21,7 @@ pub(super) struct Page {
     pub(super) events: EncodedEvents,
     /// How many more changes may be looked at.
     pub(super) visits: usize,
-    /// The response that ends this page, and is sent after it.
+    /// A response that is too large for a page. It ends this page, and is sent in parts after it.
     pub(super) large: Option<Box<LargeResponse>>,
     out: BytesMut,
     /// The number of messages in `out`.

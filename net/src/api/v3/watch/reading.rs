@@ -39,7 +39,7 @@ pub(super) struct EncodedEvents {
     revisions: Vec<(i64, usize)>,
     /// Everything before this revision was read.
     pub(super) next: i64,
-    /// Set if that revision is too large to encode at once: the bytes that it took to find that out.
+    /// Set if revision `next` is too large to encode at once: the bytes that were encoded and then discarded.
     pub(super) dropped_bytes: Option<usize>,
 }
 
@@ -64,7 +64,7 @@ impl EncodedEvents {
         })
     }
 
-    /// Whether a read of about `bytes` would take all of them.
+    /// Whether a read of about `bytes` would take all of these events.
     pub(super) fn fit(&self, bytes: usize) -> bool {
         self.revisions.iter().nth_back(1).is_none_or(|(_, events)| self.ends[events - 1] < bytes)
     }
@@ -149,8 +149,8 @@ impl EncodedEvents {
         mut tell: impl FnMut(&WatchAnswer, &[u8]),
     ) {
         if is_behind {
-            // Clients resume after the header's revision, so it must not pass events that are still to
-            // come. Only at etcd's own limit does it name the newest revision, as in etcd.
+            // Clients resume after the header's revision, so it must not pass events that are still to come.
+            // Only a response with `REVISIONS_MAX` revisions still names the newest revision, as in etcd.
             if let Some((last, _)) = self.revisions.last()
                 && self.next <= answer.header.revision
                 && self.revisions.len() < REVISIONS_MAX

@@ -1,7 +1,7 @@
 //! Encodes events once for all streams whose watches have the same keys, options and format.
 //!
-//! A stream leaves its last read here, and the next stream looks for its first one. So a stream with
-//! thousands of different watches pays for one search.
+//! In each batch of output, a stream searches this cache only for its first read, and adds only its last
+//! read. So a stream with thousands of different watches pays for one search.
 
 use super::reading::{EncodedEvents, Wanted};
 use crate::api::v3::Format;
@@ -13,7 +13,7 @@ const READS_MAX: usize = 8;
 ///
 /// # Invariants
 /// - Each read has reached the newest visible revision, so no stream's budget has shortened it.
-/// - The store has not changed since: the host calls [`Self::clear`] after it has pulled its streams.
+/// - The store has not changed since: [`Self::clear`] is called once the streams have built their output.
 #[derive(Debug, Default)]
 pub(crate) struct SharedEvents {
     reads: Vec<(Format, EncodedEvents)>,

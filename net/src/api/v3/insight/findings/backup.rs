@@ -25,7 +25,7 @@ fn warning(id: &'static str, what: &str, evidence: String, follows: &str) -> Fin
     Finding { id, level: Level::Warn, about: None, what, evidence, follows, mend: String::new() }
 }
 
-/// Whether no member is known to have a target any more.
+/// Whether no member is known to have a backup target (`--backup-to`) any more.
 fn is_abandoned(health: &Health) -> bool {
     health.members.iter().all(|(_, it)| matches!(it, Fitness::NoTarget | Fitness::Unknown))
 }

@@ -1,4 +1,5 @@
-//! Other histories that this member has met.
+//! The findings about a split brain or diverged data. A *history* is one line of committed entries, from a
+//! bootstrap, a restore or a `--force-new-cluster` onwards.
 
 use super::{Finding, Level};
 use crate::api::View;
@@ -9,7 +10,8 @@ pub(super) fn disputes(standing: &Standing<'_>, view: View<'_>) -> Vec<Finding> 
     let finding = |it: &Explanation| Finding {
         id: if it.outcome == Outcome::Split { "split-brain" } else { "history-yielded" },
         level: if it.is_over { Level::Advice } else { Level::Bad },
-        // The evidence names the hosts of the other side, which this member's list may not have.
+        // If this side has won, the finding concerns the other side's members. They may be missing from this
+        // member's list, so only the evidence names them.
         about: (it.outcome != Outcome::Won).then(|| standing.name(view.replica.id())),
         what: it.summary.clone() + if it.is_over { ", as of its last contact" } else { "" },
         evidence: it.evidence.clone(),

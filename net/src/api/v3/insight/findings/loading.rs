@@ -1,4 +1,5 @@
-//! The finding `snapshot-loading`. To the others, such a member seems to have applied the snapshot already.
+//! The finding `snapshot-loading`. Only the loading member can report it, because to its peers it seems to
+//! have applied the snapshot already.
 
 use super::{Finding, Level, Standing};
 use crate::api::View;

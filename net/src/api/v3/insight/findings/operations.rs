@@ -84,7 +84,7 @@ pub(super) fn import_watch(view: View<'_>) -> Option<Finding> {
 }
 
 pub(super) fn import_second_writer(view: View<'_>) -> Option<Finding> {
-    /// `import status` lists more.
+    /// The most keys that the finding names. `quorractl import status` lists more.
     const KEYS: usize = 10;
     let status = view.replica.state().watches_source().then(|| import_status(view))?;
     let keys =

@@ -1,4 +1,7 @@
 //! The findings `self-repair` and `repair-blocked`. Only a member itself knows what it has set aside.
+//!
+//! A member repairs itself by *setting aside* its damaged or diverged files (keeping them in a separate
+//! directory), and fetching the data from the leader.
 
 use quorra_core::limits::SET_ASIDE_STATES_MAX;
 
