@@ -78,8 +78,10 @@ pub(crate) fn discover(config: &Config) -> Result<Option<Start>, String> {
     }
 }
 
-/// Adds advice to the reason for which a first start fails. An import's settings are often copied from a
-/// member of etcd that has joined later.
+/// Adds advice to the error of a first start with `--import-from`.
+///
+/// Such flags are often copied from an etcd member that joined a running cluster, and then wrongly say
+/// `--initial-cluster-state=existing`.
 pub(crate) fn advising(config: &Config, reason: String) -> String {
     match config.import.is_some() && config.initial_state != InitialState::New {
         true => reason + ". To begin an import, set --initial-cluster-state=new",
@@ -87,7 +89,7 @@ pub(crate) fn advising(config: &Config, reason: String) -> String {
     }
 }
 
-/// The peer URLs at which `--join-history` looks for its history.
+/// The peer URLs at which `--join-history` looks for the cluster to join.
 pub(crate) fn contacts(config: &Config) -> Vec<String> {
     let listed = initial_cluster(config).map(|it| it.others(&config.name)).unwrap_or_default();
     config.histories.join_at.iter().chain(&listed).map(ToString::to_string).collect()
@@ -148,7 +150,8 @@ pub(crate) fn restored(config: &Config, salt: &str) -> Result<Bootstrap, String>
     if config.initial_cluster.is_empty() {
         return Err("a restore cannot discover the members. List them in --initial-cluster".into());
     }
-    // These are the settings of a member that has joined others. Each host would become a cluster.
+    // These flags belong to a member that joined a running cluster. Without a member list, each host would be
+    // restored as a separate one-member cluster.
     let has_peer_url = !config.initial_cluster.ends_with("=http://localhost:2380");
     if !config.lists_members && config.initial_state != InitialState::New && has_peer_url {
         return Err("initial-cluster-state is existing, but the settings list no members. List all \

@@ -1,4 +1,4 @@
-//! Turns a member's initial flags into what the [`procedures`] take, and runs those.
+//! Builds the inputs of the bootstrap [`procedures`] from a member's `--initial-*` flags, and runs them.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ impl Procedures {
     ) -> Result<Self, String> {
         let joins = own.is_some() && config.histories.join.is_some();
         let cluster = match joins {
-            // The flags may have no member list, and that of the history takes its place.
+            // With `--join-history`, the flags need no member list: the cluster to join supplies it.
             true => InitialCluster::default(),
             false => super::initial_cluster(config)?,
         };
@@ -80,7 +80,8 @@ impl Procedures {
         }))
     }
 
-    /// For a restore, which reaches only peer ports.
+    /// Like `new`, for the checks before a restore. They contact only peer ports, so need no client
+    /// credentials.
     pub(super) fn before_restore(
         config: &Config,
         peer_tls: Option<&ClientTls>,
@@ -109,7 +110,8 @@ impl Procedures {
     }
 }
 
-/// `tls` and `user` are for client ports.
+/// Builds the client for requests to other members. `peer_tls` is for their peer ports, and `tls` and `user`
+/// are for their client ports.
 pub(crate) fn sockets(
     config: &Config,
     peer_tls: Option<&ClientTls>,
@@ -129,8 +131,8 @@ pub(crate) fn sockets(
     Sockets::new(client, config.local_address, peer_tls.cloned())
 }
 
-/// Answers probes while a procedure runs. If no listeners are `open`, it opens its own for that time. The
-/// client ports then stay closed, so that clients fail over at once.
+/// Answers health probes while `procedure` runs. If `open` is `None`, it opens the peer and metrics listeners
+/// for that time. The client ports then stay closed, so that clients fail over at once.
 pub(crate) fn answering<T>(
     config: &Config,
     own: &MemberTls,

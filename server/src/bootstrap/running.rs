@@ -12,7 +12,7 @@ use crate::transport::client::Request;
 use crate::transport::tls::ClientTls;
 use crate::transport::urls::Url;
 
-/// Refuses to join these peers if one of them runs etcd. Only etcd's members answer its probe with success.
+/// Refuses to join these peers if one of them runs etcd. Only etcd responds to `/raft/probing` with 200.
 pub(crate) fn check_not_etcd(
     config: &Config,
     first: &Bootstrap,
@@ -30,8 +30,8 @@ pub(crate) fn check_not_etcd(
     Ok(())
 }
 
-/// Pairs each running member with a listed one by their peer URLs: the running one's id, the
-/// listed one's name.
+/// Pairs each running member with its entry in `--initial-cluster`, by peer URLs. Returns the running
+/// members, with the names from those entries.
 pub(super) fn match_members(running: &Running, listed: &[Member]) -> Result<Vec<Member>, String> {
     let listed = split_unnamed(running, listed);
     if listed.len() != running.members.len() {

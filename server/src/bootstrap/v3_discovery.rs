@@ -28,7 +28,7 @@ use crate::transport::urls;
 use quorra_core::replica::Bootstrap;
 
 const REGISTRY: &str = "/_etcd/registry";
-/// The pauses grow from 2 s to 2^8 s (etcd).
+/// The largest exponent of the retry backoff: pauses grow from 2 s to 2^8 s, as in etcd.
 const LONGEST_PAUSE: u32 = 8;
 /// How often the registry is polled for new members.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);

@@ -141,7 +141,7 @@ impl fmt::Debug for Config {
     }
 }
 
-/// A Unix socket needs no reservation.
+/// Reserves the URL's TCP port. Returns `None` for a Unix socket.
 fn reserve(url: &Url) -> Result<Option<Reservation>, Error> {
     if matches!(url.scheme, Scheme::Unix | Scheme::Unixs) {
         return Ok(None);

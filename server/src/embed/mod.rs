@@ -29,7 +29,7 @@ use crate::start::{self, Context};
 use crate::system::threads;
 use crate::transport::urls;
 
-/// As for the main thread, on which the binary runs the event loop.
+/// The usual stack size of a main thread, on which the `quorra` binary runs the event loop.
 const STACK_BYTES: usize = 8 << 20;
 
 /// A started member. Dropping it has the effect of [`Member::stop`].

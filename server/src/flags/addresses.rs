@@ -38,7 +38,7 @@ pub(super) fn listed_members(values: &Values<'_>) -> String {
     if !name.is_empty() {
         return cluster;
     }
-    // The entries without a name are this member's own, and get the name that it gets.
+    // `--name` is empty, so the `=URL` entries are this member's. They get the default name too.
     let named = |entry: &String| match entry.starts_with('=') {
         true => format!("{NAME_DEFAULT}{entry}"),
         false => entry.clone(),

@@ -13,7 +13,7 @@ use super::values::Values;
 )]
 pub(super) struct IgnoredKey(String);
 
-/// Fails if the backup has no key, although one of these settings seems to name one.
+/// Fails if the backup would be plaintext, although one of the settings in `names` seems meant to give a key.
 pub(super) fn check(given: &Given, names: &[String]) -> Result<(), IgnoredKey> {
     let values = Values(given);
     let is_plaintext = !values.text("backup-to").is_empty()
@@ -23,7 +23,7 @@ pub(super) fn check(given: &Given, names: &[String]) -> Result<(), IgnoredKey> {
     suspect.map_or(Ok(()), |name| Err(IgnoredKey(name.escape_debug().to_string())))
 }
 
-/// Whether this is the setting's name, apart from punctuation, its prefix and two typing errors.
+/// Whether `name` is `backup-key-file`, apart from punctuation, an `etcd` or `quorra` prefix, and two typos.
 pub(super) fn is_misspelling(name: &str) -> bool {
     let name = letters(name);
     let spellings = ["backupkeyfile", "etcdbackupkeyfile", "quorrabackupkeyfile"];

@@ -526,7 +526,7 @@ fn capped(name: &str, value: u64, most: u64, warnings: &mut Vec<String>) -> u64 
     value.min(most)
 }
 
-/// The service keeps its tokens in the v2 store, where operators must reach them.
+/// `--enable-discovery-service`. It needs the v2 API, because operators manage its tokens as v2 keys.
 fn discovery_service(values: &Values<'_>) -> Result<bool, String> {
     let enabled = values.boolean("enable-discovery-service");
     match enabled && !values.boolean("enable-v2") {

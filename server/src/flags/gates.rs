@@ -33,7 +33,8 @@ pub(super) fn check(values: &Values<'_>, warnings: &mut Vec<String>) -> Result<(
 /// as in etcd since 3.6.
 pub(super) fn lease_checkpoint_interval(values: &Values<'_>) -> Result<Option<Duration>, String> {
     let checkpoints = is_on(values, CHECKPOINT, "experimental-enable-lease-checkpoint")?;
-    // The old flag alone is no error, because etcd 3.7 ignores its variable and its config key.
+    // Only the gate is checked, and not `--experimental-enable-lease-checkpoint-persist`: etcd 3.7 ignores
+    // that flag's variable and config key, so they must not prevent a start.
     if gate(values, PERSIST)? == Some(true) && !checkpoints {
         return Err(format!(
             "enabling feature gate {PERSIST} requires enabling feature gate {CHECKPOINT}"

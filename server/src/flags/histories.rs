@@ -1,4 +1,7 @@
 //! `--join-history`, `--overrule-history` and `--force-new-cluster-on`.
+//!
+//! A *history* is one line of committed log entries, begun by a bootstrap, a restore or
+//! `--force-new-cluster`. If members of two histories meet, one side stops serving clients.
 
 use std::fmt;
 
@@ -11,13 +14,13 @@ use crate::transport::urls::Url;
 
 const ID_DIGITS: usize = 32;
 
-/// An operator's decisions about another history.
+/// The operator's decision to join another history, or to stop giving way to it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Histories {
     /// `--join-history`
     pub join: Option<HistoryId>,
-    /// The peer URL in that flag.
+    /// The peer URL in `--join-history=ID@URL`.
     pub join_at: Option<Url>,
     /// `--overrule-history`
     pub overrule: Option<HistoryId>,

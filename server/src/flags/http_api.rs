@@ -5,7 +5,8 @@ use quorra_net::options::HttpApiOptions;
 use super::{Config, syntax};
 
 impl Config {
-    /// They are read from [`Config::given`], because a new field would break programs that build a `Config`.
+    /// The options of the HTTP API. They are parsed from [`Config::given`], because a new field would break
+    /// programs that build a `Config`.
     pub(crate) fn http_api(&self) -> HttpApiOptions {
         let text = |flag: &str| {
             let value = self.given.iter().find_map(|it| it.strip_prefix(flag)?.strip_prefix('='));

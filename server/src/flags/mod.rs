@@ -154,7 +154,7 @@ pub fn read(
     Ok(Asked::Member(Box::new(Config { file: file.map(Into::into), ..config }), warnings))
 }
 
-/// A flag's key in a config file, after its sections and a dot for each.
+/// A flag's key in a config file, as a dotted path such as `client-transport-security.cert-file`.
 #[must_use]
 pub fn config_file_key(flag: &str) -> String {
     file::keys::nested_path(flag).unwrap_or_else(|| flag.into())
@@ -273,7 +273,7 @@ fn clap_error(error: &clap::Error) -> Result<Asked, UsageError> {
     Err(UsageError { code: 2, message: paragraphs.collect() })
 }
 
-/// Whether a variable is meant for a member. The client's own are often set beside the server's.
+/// Whether a variable is meant for a member. `ETCDCTL_*` variables are often set in the same environment.
 fn is_ours(name: &str, value: &str) -> bool {
     name.starts_with("ETCD_") && !name.starts_with("ETCDCTL_") && !value.is_empty()
 }
@@ -302,8 +302,8 @@ fn warn_of_ignored(
     }
 }
 
-/// etcd 3.7 has no v2 discovery, so it starts with a leftover `ETCD_DISCOVERY` or `discovery` key
-/// beside another way to bootstrap. On the command line, the two still conflict.
+/// Ignores a leftover `ETCD_DISCOVERY` or `discovery` config key if another bootstrap method is set, as etcd
+/// 3.7 does, which has no v2 discovery. `--discovery` on the command line is still a conflict.
 fn drop_unused_v2_discovery(given: &mut Given, is_flag: bool, warnings: &mut Vec<String>) {
     let values = values::Values(given);
     let other =

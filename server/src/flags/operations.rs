@@ -14,7 +14,8 @@ use crate::jobs::live_import;
 use crate::transport::grpc::Endpoint;
 use crate::transport::tls::ClientTlsOptions;
 
-/// `--backup-keep=30d` must not turn off the restore to any recent point.
+/// For how many hours every point stays restorable if `--backup-keep` names no hours. With zero,
+/// `--backup-keep=30d` would turn off point-in-time restore.
 const DEFAULT_HOURS: u16 = 24;
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const INTERVAL_MAX: Duration = Duration::from_secs(366 * 24 * 3_600);
@@ -23,15 +24,16 @@ fn path(values: &Values<'_>, name: &str) -> Option<PathBuf> {
     Some(values.text(name)).filter(|path| !path.is_empty()).map(PathBuf::from)
 }
 
-/// Warns of the flags of a family whose main flag is not set.
+/// Warns of each given flag that starts with `family`. The caller has found that `main`, which they need, is
+/// unset.
 fn warn_of_unused(values: &Values<'_>, family: &str, main: &str, warnings: &mut Vec<String>) {
     let given =
         values.0.iter().filter(|(name, value)| name.starts_with(family) && !value.is_empty());
     warnings.extend(given.map(|(name, _)| format!("--{name} has no effect without --{main}.")));
 }
 
-/// `--upgrade-finalize-after`. A negative duration is refused: it would mean "at once", and be meant
-/// as "never".
+/// `--upgrade-finalize-after`. A negative duration is refused: it would parse as zero ("at once"), although
+/// the operator probably means "never".
 pub(super) fn finalize_after(values: &Values<'_>) -> Result<Option<Duration>, String> {
     let text = values.text("upgrade-finalize-after");
     match (text.as_str(), syntax::signed_duration(&text)) {
@@ -102,8 +104,8 @@ pub(super) fn backup(
     }))
 }
 
-/// Drops white space around a directory and a comment after it, which env files leave in a value. A
-/// target that may already hold backups under the odd name is kept.
+/// Strips the white space and trailing comment that an env file can leave in `--backup-to`. If backups may
+/// already exist under the unstripped name, that name is kept.
 fn without_stray_text<'a>(url: &'a str, warnings: &mut Vec<String>) -> &'a str {
     let mut comments = url.match_indices(['#', ';']).map(|(at, _)| &url[..at]);
     let head = comments.find(|it| it.ends_with(char::is_whitespace)).unwrap_or(url);

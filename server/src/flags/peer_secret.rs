@@ -52,8 +52,8 @@ pub(crate) fn given(config: &Config) -> Result<Option<PeerKey>, String> {
     Ok(Some(PeerKey::of_text(&text)))
 }
 
-/// What an editor may have added. It is not removed, because members of earlier versions with the
-/// same file would then have another key.
+/// Describes invisible bytes that an editor may have added to the secret. They are not stripped, because
+/// earlier versions keep them, and would derive a different key from the same file.
 fn invisible_addition(text: &[u8]) -> Option<&'static str> {
     match text {
         [0xef, 0xbb, 0xbf, ..] => Some("a UTF-8 byte order mark (BOM)"),

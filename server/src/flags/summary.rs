@@ -19,14 +19,15 @@ const HARMLESS: [&str; 12] = [
     "feature-gates",
     "tls-max-version",
     "tls-min-version",
-    // The HTTP API and the dashboard get these three from this list.
+    // The HTTP API and the dashboard read the next three from `Config::given`, so they must not be hidden.
     "catalog-prefix",
     "ui-cluster-name",
     "ui-services-prefix",
     "upgrade-finalize-after",
 ];
 
-/// Each given setting as `flag=value`. Of other free text and of URLs, it only says that they are set.
+/// Each given setting as `flag=value`. URLs and free text appear as `(set)`, unless the flag is in
+/// `HARMLESS`.
 pub(super) fn given(given: &Given) -> Vec<String> {
     let describe = |(name, value): (&&str, &String)| {
         let is_text = table::find(name).is_none_or(|flag| {

@@ -38,7 +38,7 @@ pub(super) fn duration(text: &str) -> Option<std::time::Duration> {
     signed_duration(text).filter(|_| !text.contains(['d', 'w', 'y']))
 }
 
-/// The same with days, weeks and years, for Quorra's own flags.
+/// Like `duration`, but also accepts days, weeks and years. For Quorra's own flags.
 pub(super) fn signed_duration(text: &str) -> Option<std::time::Duration> {
     let length = crate::util::units::duration(text.strip_prefix(['-', '+']).unwrap_or(text))?;
     Some(if text.starts_with('-') { std::time::Duration::ZERO } else { length })

@@ -19,9 +19,9 @@ pub struct V3Discovery {
     pub dial_timeout: Duration,
     /// How long a request may take.
     pub request_timeout: Duration,
-    /// A user there, and the password.
+    /// The user name and password for the discovery cluster.
     pub user: Option<(String, String)>,
-    /// `-cacert`, `-cert`, `-key`
+    /// `--discovery-cacert`, `--discovery-cert` and `--discovery-key`
     pub files: [Option<PathBuf>; 3],
     /// Skips verification of the server's certificate.
     pub trusts_all: bool,

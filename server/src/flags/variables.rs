@@ -18,7 +18,8 @@ pub(super) fn add(
             warnings.push(format!("unrecognized environment variable {variable}"));
             continue;
         };
-        // Ignoring a `yes` would drop a protection against the loss of data.
+        // This flag also accepts `yes` and `on`. Ignoring them as invalid would drop a protection against
+        // data loss.
         if flag.name == "bootstrap-requires-all-members" && !given.contains_key(flag.name) {
             value = super::file::boolean(value.trim()).map_or(value, |it| it.to_string());
         }
@@ -47,8 +48,10 @@ pub(super) fn add(
     Ok(())
 }
 
-/// Warns of an invalid variable or config key, and returns the value to use if it is not the
-/// default. Only `enable-v2` has one: its default would open an API that etcd 3.7 keeps closed.
+/// Warns of an invalid variable or config key, and returns the value to use instead, or `None` for the
+/// default.
+///
+/// `enable-v2` becomes false, because its default would open an API that etcd 3.7 keeps closed.
 pub(super) fn tolerate(flag: Flag, problem: &str, warnings: &mut Vec<String>) -> Option<String> {
     let is_v2 = flag.name == "enable-v2";
     let consequence = match is_v2 {

@@ -1,4 +1,7 @@
 //! Closes connections, either at the host's request or after an error.
+//!
+//! The *host* is the protocol logic that the event loop drives, and does no I/O itself. A *turn* is one
+//! iteration of that loop.
 
 use quorra_core::time::Now;
 use quorra_net::host::{ConnectionId, Machine};

@@ -1,5 +1,8 @@
 //! One connection of the reactor: its socket and its readiness.
 //!
+//! The *host* is the protocol logic that the event loop drives, and does no I/O itself. A *turn* is one
+//! iteration of that loop.
+//!
 //! Polling is edge-triggered, so the kernel reports readiness only once. It is remembered here until the
 //! socket returns `WouldBlock`, or a read or write is short.
 
@@ -182,7 +185,7 @@ impl Connection {
                     return if cut { Received::Broken } else { Received::End };
                 }
                 Ok(count) => {
-                    // A short read has emptied the socket: the next byte is a new edge.
+                    // A short read has emptied the socket, so the next byte causes a new poll event.
                     self.readable = count == room || self.ending;
                     return self.decrypt(buffers, count);
                 }

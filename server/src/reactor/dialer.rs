@@ -21,7 +21,8 @@ use crate::transport::client::{self, Carrier};
 use crate::transport::tls::{self, ClientTls};
 use crate::transport::urls::{Scheme, Url};
 
-/// The longest TCP connect timeout. It is slightly shorter than the host's timeout for the attempt.
+/// The longest TCP connect timeout. It is slightly shorter than the time after which the member's protocol
+/// logic (`Host`) abandons the attempt.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(4);
 /// A connection fails if sent data stays unacknowledged for this many milliseconds. Otherwise, after a
 /// network partition, the kernel would retransmit with growing backoff for about 15 minutes.

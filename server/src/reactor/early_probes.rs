@@ -1,4 +1,4 @@
-//! Answers health probes before there is a reactor: while a member loads its data, or has none and waits
+//! Answers health probes before the event loop runs: while a member loads its data, or has no data and waits
 //! for its peers.
 //!
 //! During loading, only metrics listeners without TLS are served, which is what kubeadm and the Helm chart
@@ -37,7 +37,8 @@ pub(crate) struct EarlyProbes<'a> {
 struct Caller {
     socket: Socket,
     kind: Listener,
-    /// The listener's TLS and whether it takes plain text too, until the first byte has come.
+    /// The listener's TLS settings, and whether it also accepts plaintext. Taken when the first byte shows
+    /// which of the two the caller uses.
     offered: Option<(Arc<ServerTls>, bool)>,
     tls: Option<Filter>,
     head: Vec<u8>,

@@ -23,7 +23,8 @@ use crate::transport::urls::{Scheme, Url};
 pub(super) const ACCEPTED_MAX: usize = 128;
 /// The listen backlog. The kernel may cap it at a lower value.
 const WAITING_MAX: i32 = 4096;
-/// Linux doubles this, which makes room for the largest window of a snapshot transfer.
+/// The receive buffer of a peer connection. Linux doubles this, which fits all the data that a snapshot
+/// transfer may have in flight.
 const PEER_RECEIVE_BYTES: usize = 8 << 20;
 /// What Go calls the far end of a unix socket, which has no name.
 const UNNAMED: &str = "@";
@@ -123,7 +124,7 @@ impl Listening {
                 .map_err(|error| format!("listen unix {}: bind: {error}", url.address))?,
         };
         if let (Server::Tcp(listener), Listener::Peer) = (&socket, kind) {
-            // Only throughput depends on this.
+            // A failure is ignored, because it only reduces throughput.
             _ = enlarge_receive_buffer(listener);
         }
         Ok(Self { socket, kind, secure, ready: false })

@@ -26,8 +26,8 @@ impl MemorySampler {
         self.active_at = now;
     }
 
-    /// The resident bytes and the limit, if a measurement is due. Only a measurement can end a shortage, so
-    /// sampling never pauses during one.
+    /// The resident bytes and the limit, if a measurement is due. Sampling never pauses while the member is
+    /// short of memory (`is_short`), because only a new measurement can end that state.
     pub(super) fn sample(&mut self, now: Instant, is_short: bool) -> Option<(u64, u64)> {
         if !is_short && self.active_at + SETTLING_TIME < now {
             return None;

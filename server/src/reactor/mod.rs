@@ -1,8 +1,9 @@
 //! The event loop, which moves bytes between the operating system and a [`Machine`]: a member's host, or a
 //! proxy.
 //!
-//! Each turn (one iteration) polls, delivers inputs in the order that [`quorra_net::turn`] defines, and then
-//! performs the host's actions.
+//! The *host* is the protocol logic, and does no I/O itself. Each *turn* (one iteration of the loop) polls,
+//! delivers inputs to the host in the order that [`quorra_net::turn`] defines, and then performs the host's
+//! actions.
 //!
 //! Idle connections cost nothing, because a turn visits only connections that are ready.
 
@@ -76,7 +77,7 @@ const LINGER: Duration = Duration::from_millis(500);
 const CLOSING_STALL: Duration = Duration::from_secs(60);
 /// How long a member that was asked to stop may take, apart from the last upload of its backup.
 const STOP_TIME_MAX: Duration = Duration::from_secs(1);
-/// The periodic messages of an idle peer take less than this in one read.
+/// A read from a peer below this size is taken for heartbeats, and does not keep memory sampling active.
 const IDLE_PEER_BYTES: usize = 4 << 10;
 
 /// How a reactor's run ended.
@@ -199,7 +200,7 @@ impl<M: Machine> Reactor<M> {
         Self { expiry, ..self }
     }
 
-    /// Makes the reactor report the states in `member/set-aside` to the host.
+    /// Makes the reactor report to the host which old states repairs have left in `member/set-aside`.
     pub(crate) fn with_set_aside(self, states: SetAsideListings) -> Self {
         Self { set_aside: Some(states), ..self }
     }
@@ -291,7 +292,8 @@ impl<M: Machine> Reactor<M> {
         self.workers.as_ref().is_some_and(|it| it.backups.is_some())
     }
 
-    /// The end of a requested stop. Only an unfinished upload uses all the time that was added for it.
+    /// Ends a requested stop. If the stop has used up `BACKUP_STOP_SECONDS`, the last backup upload cannot
+    /// have finished, so this logs a warning.
     fn stopped(&self, now: Now) -> Ended {
         if self.backs_up() && self.stop_before.is_some_and(|it| it <= now.monotonic + STOP_TIME_MAX)
         {

@@ -1,4 +1,6 @@
 //! Log messages for the operator.
+//!
+//! They come from the *replica* (Raft and the stores) and from the *host* (the protocol logic around it).
 
 use quorra_core::disk::{DiskFailure, Lane};
 use quorra_core::raft::Notice;

@@ -74,7 +74,7 @@ impl Remote {
     }
 
     fn wake(&self) {
-        // After a failure, the next timer of the event loop has the same effect.
+        // If waking fails, the event loop still wakes at its next timer.
         let _failed = self.lock().waker.upgrade().map(|waker| waker.wake());
     }
 }

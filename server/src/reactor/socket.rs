@@ -99,8 +99,8 @@ mod tests {
 
     use super::*;
 
-    /// Otherwise the member would write 4 MB into the socket of each stalled watcher, and delay the watchers
-    /// that read.
+    /// Without `UNSENT_BYTES_MAX`, the member would write 4 MB into the socket of each stalled watcher, and
+    /// delay the watchers that read.
     #[test]
     fn little_is_written_for_who_does_not_read() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port is free");

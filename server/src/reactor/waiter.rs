@@ -20,7 +20,7 @@ pub(super) const WAKER: Token = Token(usize::MAX);
 pub(super) const SIGNALS: Token = Token(usize::MAX - 1);
 pub(super) const TIMER: Token = Token(usize::MAX - 2);
 
-/// The shortest timer interval, so that deadlines closer together than this share a turn.
+/// The shortest timer interval, so that deadlines closer together than this share an event-loop iteration.
 const GRAIN: Duration = Duration::from_millis(1);
 
 /// The reactor's poller. It is created before the reactor, because the disk threads need its waker.

@@ -2,6 +2,10 @@
 //!
 //! The IDs of the new cluster are derived from the restored state. Members that were restored to
 //! different points, or that still have the old data, therefore cannot form a cluster together.
+//!
+//! A *restore point* is the state at one log index. A *piece* is one file of a backup: a full backup, or a
+//! run of log entries. A *series* is a sequence of pieces without gaps. A *history* is one line of committed
+//! log entries, begun by a bootstrap, a restore or `--force-new-cluster`.
 
 use std::path::PathBuf;
 
@@ -43,7 +47,7 @@ pub struct Wanted {
 /// A restore point, in memory.
 #[derive(Debug)]
 pub struct Point {
-    /// It is newer than `revision` if it comes from a snapshot file that is newer than the goal.
+    /// The loaded state. From a snapshot file, it can include revisions after `revision`.
     pub state: State,
     /// The v3 revision to restore.
     pub revision: i64,
@@ -67,13 +71,13 @@ impl Wanted {
     /// Reads and verifies all that the point needs.
     ///
     /// # Errors
-    /// Why exactly that point cannot be restored, and what can.
+    /// If that exact point cannot be restored. The message says why, and which points can.
     pub fn load(&self) -> Result<Point, String> {
         self.load_with(&Access::default(), None)
     }
 
-    /// Like `load`, but prefers the series of `cluster` unless the point predates them. Used to restore v3
-    /// keys into that cluster, so errors suggest revisions.
+    /// Like `load`, but prefers the series that `cluster` wrote, unless the point is older than those. It is
+    /// used to restore v3 keys into that cluster, so errors suggest `--at-revision`.
     ///
     /// # Errors
     /// See [`Self::load`].
@@ -152,7 +156,7 @@ impl Wanted {
         })
     }
 
-    /// The name that the source has for the point that another member was restored to.
+    /// Finds in this backup the point `fork`, to which the other members were restored.
     fn name_of(&self, fork: Fork, access: &Access) -> Option<PointName> {
         let index = Some(fork.index).filter(|index| *index > Index(0))?;
         let (catalog, _) = self.target(&self.source, access).ok()?.catalog().ok()?;
@@ -257,7 +261,7 @@ impl Member {
             request.except = Some(running.id);
             let fork = running.parent.filter(|_| running.awaits_member);
             let theirs = fork.and_then(|fork| wanted.name_of(fork, access));
-            // The end of the backup may have moved since.
+            // Use the other members' point, because the backup may have grown since they were restored.
             if let (Goal::Latest, Some(name)) = (wanted.goal, theirs) {
                 request.goal = Goal::Point(name);
             }
@@ -327,7 +331,8 @@ impl Member {
     }
 }
 
-/// With its old ID and without its log, a member could elect a leader that lacks acknowledged writes.
+/// The error for restoring a member twice into one running cluster. With its old ID and without its log, the
+/// member could help elect a leader that lacks acknowledged writes.
 fn repeated(running: ClusterId) -> String {
     format!(
         "this member has already run in the restored cluster {running}, which is still running, so \
@@ -336,7 +341,7 @@ fn repeated(running: ClusterId) -> String {
     )
 }
 
-/// Why a member that could never join the running ones is not written.
+/// The error for a restore whose cluster ID differs from that of the restored members that already run.
 fn mismatch(running: ClusterId, theirs: Option<PointName>) -> String {
     let point = match theirs {
         Some(name) => format!("--at-point {name}"),

@@ -15,7 +15,7 @@ use crate::system::clock::Clock;
 
 /// The outcome that starting the member would have.
 pub enum Inspected {
-    /// The member, and the unsynced end of its log that it would drop.
+    /// The member would start. Holds its replica, and any unsynced end of the WAL that it would drop.
     Whole(Box<Replica>, Option<wal::Tail>),
     /// It would refuse to start.
     Damaged(RecoveryError),
@@ -69,8 +69,9 @@ pub fn inspect_with_wal_dir(root: &Path, wal_dir: Option<&Path>) -> Result<Inspe
     }
 }
 
-/// The set-aside state in a directory, unless that is a data directory. The files that version 0.2.0
-/// has set aside are in `member/` itself, and in its WAL directory.
+/// The set-aside state (old files that a repair has kept) in `directory`; `None` for a data directory.
+///
+/// Version 0.2.0 kept such files in `member/` itself and in the WAL directory, so `member/` is accepted too.
 pub(crate) fn set_aside_at(directory: &Path, wal_dir: Option<&Path>) -> Option<SetAside> {
     let root = directory.parent().filter(|_| directory.ends_with("member"));
     let recorded = root.and_then(|root| recorded_wal_dir(root).ok().flatten());

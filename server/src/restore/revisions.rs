@@ -6,14 +6,14 @@ use quorra_core::identity::ClusterId;
 use crate::flags::Config;
 use crate::jobs::backup::{Access, Location, Target};
 
-/// A restore skips at least this many revisions, to a multiple of it.
+/// A restore raises the revision by at least this much, and rounds it up to a multiple of this.
 const STEP: u64 = 1_000_000_000;
 
 /// What a restore does with the v3 revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Revisions {
-    /// It is raised above all that the source and the member's own backup target show.
+    /// It is raised above every revision in the backup being restored, and in the member's `--backup-to`.
     Raised,
     /// `--bump-revision`: it is raised by at least this much more.
     Bumped(u64),
@@ -26,7 +26,7 @@ pub(super) struct Raise {
     /// No revision in the member's own backup target is higher.
     seen: u64,
     bump: u64,
-    /// Present if an earlier restore could have gone unseen.
+    /// Set if an earlier restore of this data cannot be ruled out, so that revisions may repeat.
     pub(super) warning: Option<String>,
 }
 
@@ -58,7 +58,7 @@ impl Raise {
         Some(Self { seen, bump: bump.unwrap_or(0), warning })
     }
 
-    /// The first revision, if none in the source is above `bound`. None if it is out of range.
+    /// The revision to start at, given that the restored data has none above `bound`. `None` on overflow.
     pub(super) fn above(&self, bound: i64) -> Option<i64> {
         let least = (bound.unsigned_abs().max(self.seen) + STEP).checked_add(self.bump)?;
         least.checked_next_multiple_of(STEP)?.try_into().ok()
@@ -72,7 +72,7 @@ fn revision_bound(
 ) -> Result<u64, Fault> {
     let mut target = Target::with_access(location, None, access).map_err(Fault::Unavailable)?;
     let mut catalog = match backup::list(&mut target) {
-        // The first leader creates the directory.
+        // Nothing was backed up yet. The first leader will create the directory.
         Err(Fault::Missing) => return Ok(0),
         files => Catalog::of_listing(&files?),
     };

@@ -103,7 +103,8 @@ impl SnapshotFile {
     }
 }
 
-/// Also returns whether the cluster had a continuous backup.
+/// Loads a checkpoint (Quorra's Raft snapshot) or an etcd snapshot. Also returns whether its cluster had a
+/// continuous backup.
 fn load(path: &Path) -> Result<(State, bool), String> {
     let mut file = File::open(path).map_err(|error| error.to_string())?;
     let mut next = || read_part(&mut file).map_err(|error| error.to_string());

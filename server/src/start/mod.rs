@@ -161,8 +161,8 @@ fn run(
     let (operations, clock) = (Operations::read(config)?, Clock::start());
     let loading = Loading::begin(config.memory_bytes_max, context.may_exit())?;
     let mut starter = Starter::new(config, &tls, &operations, loading, clock);
-    // A member cannot register twice with a discovery service, and a conversion cannot be undone. So
-    // whatever may fail comes first.
+    // A member cannot register twice with a discovery service, and converting the data directory cannot be
+    // undone. So open the listeners, which may fail, before either step.
     let discovers = config.discovery.is_some() || config.v3_discovery.is_some();
     if discovers && config.histories.join.is_none() || conversion::is_needed(&data_dir) {
         starter.listen()?;

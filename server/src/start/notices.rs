@@ -59,7 +59,7 @@ pub(super) fn report_removal(data_dir: &DataDir) {
     );
 }
 
-/// The messages and the field are etcd's.
+/// Logs each listen address, with etcd's messages and field name.
 pub(super) fn log_listeners(config: &Config) {
     for url in &config.listen_peer_urls {
         log::info!(address = url.address.as_str(); "serving peer traffic");
@@ -97,8 +97,8 @@ pub(super) fn log_existing_data(config: &Config) {
     );
 }
 
-/// The default data directory is not etcd's. A member that replaces an etcd without `--data-dir` would
-/// therefore serve none of its keys.
+/// Returns `NAME.etcd` if it holds a member, but this member uses `NAME.quorra`. That happens when Quorra
+/// replaces an etcd that ran without `--data-dir`, and then none of etcd's keys are served.
 pub(super) fn unused_etcd_directory(config: &Config) -> Option<String> {
     let etcds = format!("{}.etcd", config.name);
     let is_default = config.data_dir == Path::new(&format!("{}.quorra", config.name));
@@ -106,7 +106,8 @@ pub(super) fn unused_etcd_directory(config: &Config) -> Option<String> {
     (is_default && !is_same && Path::new(&etcds).join("member").is_dir()).then_some(etcds)
 }
 
-/// A member that is restarted after a typo in its initial flags was corrected would never get a leader.
+/// Warns if the `--initial-*` flags have changed on a member that never had a leader. The operator has
+/// probably corrected a typo, but the flags are ignored after the first start.
 fn warn_of_ignored_correction(config: &Config, replica: &Replica) {
     let (raft, cluster) = (replica.raft(), replica.status().cluster);
     // Entries from a leader have a later term than the bootstrap entries, and a restored log has a nonzero

@@ -9,7 +9,7 @@ use crate::jobs::workers::Workers;
 use crate::storage::data_dir::Paths;
 use crate::system::memory::Memory;
 
-/// Where an import stores the source's snapshot, in `member/`.
+/// The file in `member/` where a live import stores the snapshot of the etcd cluster that it copies.
 const DOWNLOAD: &str = "import.tmp";
 
 /// The validated backup and import settings.

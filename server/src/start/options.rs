@@ -1,4 +1,4 @@
-//! The options of the host, from the flags.
+//! Derives the options of the host (a member's client and peer protocol logic) from the flags.
 
 use quorra_core::identity::Incarnation;
 use quorra_net::host;

@@ -1,4 +1,5 @@
-//! Summarizes the settings that protect data or access, for the finding `settings-differ`.
+//! Summarizes the settings that protect data or access, so that `quorractl doctor` can report
+//! `settings-differ` if members disagree.
 //!
 //! Paths may differ between hosts, so CRLs and CA bundles are summarized by their content. A thread
 //! follows those files. Every user may read the summaries, so none depends on a secret.
@@ -27,7 +28,7 @@ const UNSET: &str = "unset";
 type Summaries = BTreeMap<&'static str, String>;
 type Summarize = fn(&Path) -> Option<String>;
 
-/// The thread exits when the result is dropped.
+/// Builds the summaries, and starts a thread that follows any CRL and CA files until the result is dropped.
 pub(crate) fn watch(config: &Config) -> io::Result<Protections> {
     let (clients, peers) = (&config.security.clients, &config.security.peers);
     let sources: [(_, _, Summarize); 4] = [
@@ -37,7 +38,8 @@ pub(crate) fn watch(config: &Config) -> io::Result<Protections> {
         ("peer-trusted-ca-file", &peers.trusted_ca_file, trusted),
     ];
     let (mut summaries, mut watched) = (of_flags(config), Vec::new());
-    // A member that has joined later reports nothing here, so this never counts as a difference.
+    // This member was restored from a cluster that had a backup. Other members omit the key instead of
+    // reporting "unset", so it never counts as a difference.
     if Paths::new(&config.data_dir, None).member.join(PARENT_BACKED_UP).exists() {
         summaries.insert("parent-backup-to", "set".into());
     }
@@ -92,7 +94,7 @@ fn of_flags(config: &Config) -> Summaries {
         ("peer-skip-client-san-verification", (!peers.checks_address).to_string()),
         ("strict-reconfig-check", config.strict_reconfig_check.to_string()),
         ("unsafe-no-fsync", config.unsynced.to_string()),
-        // In these, each member may rightly list other names.
+        // These lists may rightly differ between members, so only whether they are set is compared.
         ("host-whitelist", set(!config.host_whitelist.is_empty())),
         ("peer-cert-allowed-cn", set(!peers.allowed_common_names.is_empty())),
         ("peer-cert-allowed-hostname", set(!peers.allowed_host_names.is_empty())),
@@ -104,7 +106,7 @@ fn of_flags(config: &Config) -> Summaries {
     if let Some(audit) = &config.audit {
         summaries.insert("audit-level", format!("{:?}", audit.level).to_lowercase());
     }
-    // The members themselves check that their targets and keys are the same: `backup-takeover`.
+    // Backup targets and keys are not compared here. The finding `backup-takeover` covers them.
     if let Some(backup) = &config.backup {
         let (kept, hours) = (backup.retention, backup.retention.window.as_secs() / 3_600);
         summaries.extend([
@@ -125,7 +127,8 @@ struct WatchedFile {
 }
 
 impl WatchedFile {
-    /// A file that cannot be used is no change, because the member keeps its previous content too.
+    /// The flag and its new summary, if the file has changed. An unreadable or invalid file counts as
+    /// unchanged, because the member's TLS also keeps using the previous content.
     fn change(&mut self) -> Option<(&'static str, String)> {
         let status = self.path.metadata().ok()?;
         let stamp = Some((status.ino(), status.len(), status.ctime(), status.ctime_nsec()));

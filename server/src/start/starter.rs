@@ -53,7 +53,7 @@ pub(super) struct Starter<'a> {
     clock: Clock,
     /// Empty until they are opened.
     listeners: Vec<Listening>,
-    /// The other members in the initial flags, once a start has needed those.
+    /// The other members' peer URLs from the `--initial-*` flags. `None` until `initial` has read them.
     initial_peers: Option<Vec<String>>,
 }
 
@@ -162,7 +162,8 @@ impl Process<Locked<'_>> for Starter<'_> {
         work: impl Future<Output = T>,
     ) -> Result<T, NoMember> {
         let Some(probes) = probes else { return Ok(bootstrap::run(work)?) };
-        // A member with data keeps its ports from here on, so that no peer takes it for gone.
+        // A member with data opens its ports now and keeps them open, so that peers do not conclude that it
+        // is down.
         if self.initial_peers.is_none() {
             self.listen()?;
         }
@@ -197,7 +198,8 @@ impl Process<Locked<'_>> for Starter<'_> {
     }
 }
 
-/// The data directory, which is locked again after its member has moved aside.
+/// The locked data directory. `move_aside` (for `--join-history`) moves the member's files away, and locks it
+/// anew.
 pub(super) struct Locked<'a> {
     config: &'a Config,
     data_dir: Option<DataDir>,

@@ -1,6 +1,8 @@
-//! Tells the member and its operator which states are set aside. An operator may delete them at any
-//! time. A thread of its own lists them, so that a hung disk does not block the event loop. It polls
-//! only while there is a state to delete.
+//! Reports to the member and its operator which states are set aside.
+//!
+//! A state is *set aside* (kept in `member/set-aside`) when a repair replaces a member's damaged or diverged
+//! data. An operator may delete these states at any time. A separate thread lists them, so that a hung disk
+//! does not block the event loop. It polls only while at least one exists.
 
 use std::io;
 use std::sync::mpsc::{Receiver, SyncSender, channel, sync_channel};
@@ -31,8 +33,10 @@ impl SetAsideListings {
     }
 }
 
-/// Sends every listing, and calls `wake` if it has changed. An unchanged one is news to the member if a
-/// state was set aside and deleted between two listings.
+/// Starts the thread, which calls `wake` when the listing changes.
+///
+/// Unchanged listings are sent too. Otherwise the member would not learn of the deletion of a state that it
+/// set aside after the previous listing.
 pub(crate) fn watch(
     paths: &Paths,
     wake: impl Fn() + Send + 'static,

@@ -36,8 +36,8 @@ impl AtomicFile {
                 .as_mut_os_string()
                 .push(format!(".{random:0RANDOM_DIGITS$x}{TEMPORARY_SUFFIX}"));
             let file = File::options().write(true).create_new(true).mode(mode).open(&temporary)?;
-            // Until it is locked, another run may take it for abandoned. On a file system without locks,
-            // none does.
+            // Until the file is locked, `remove_abandoned` in another process may delete it. A file system
+            // without locks is fine, because nothing is deleted there.
             if !matches!(file.try_lock(), Err(TryLockError::WouldBlock)) && temporary.exists() {
                 return Ok(Self { file, temporary, path: path.into() });
             }

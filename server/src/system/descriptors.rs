@@ -4,7 +4,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::system::os;
 
-/// Descriptors that are kept back for the log, checkpoints, listeners and peers (etcd).
+/// Descriptors that are reserved for the WAL, snapshots, listeners and peers. The number is etcd's.
 const RESERVED: u64 = 150;
 
 /// Raises the limit as far as the system allows, as Go programs do, and returns it.

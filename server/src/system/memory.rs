@@ -11,13 +11,15 @@ use crate::system::os::{self, ResidentMemory};
 
 /// How often memory usage is measured. The system call takes a few microseconds.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// A small limit is checked more often, so that writes of 1 GB/s pass it by about 2% at most.
+/// The sampling interval is the limit divided by this, so that writes of 1 GB/s overshoot a small limit by
+/// about 2% at most.
 const LIMIT_BYTES_PER_MICROSECOND: u64 = 50_000;
 const INTERVAL_MIN: Duration = Duration::from_millis(2);
-/// The log entries in memory take at most this fraction of the limit, but may always take the minimum.
+/// The log entries in memory take at most the limit divided by this, or `LOG_TAIL_BYTES_MIN` if that is more.
 const LOG_TAIL_PART: u64 = 32;
 const LOG_TAIL_BYTES_MIN: u64 = 4 << 20;
-/// The same for the data in flight to one follower. Reading and sending it takes about four times its size.
+/// The data in flight to one follower is at most the limit divided by this, or `INFLIGHT_BYTES_MIN` if that
+/// is more. Reading and sending the data takes about four times its size.
 const INFLIGHT_PART: u64 = 128;
 const INFLIGHT_BYTES_MIN: u64 = 2 << 20;
 
@@ -73,19 +75,22 @@ pub(crate) fn limit_bytes(flag: Option<u64>) -> u64 {
     Memory::limited(flag).map_or(u64::MAX, |memory| memory.bytes_max())
 }
 
-/// How much of the log stays in memory for a lagging follower. Deletions add to it even at the limit.
+/// How much of the log stays in memory for a lagging follower. It scales with the limit, because deletions
+/// are still accepted at the limit, and add log entries.
 pub(crate) fn log_tail_bytes(flag: Option<u64>) -> usize {
     (limit_bytes(flag) / LOG_TAIL_PART).clamp(LOG_TAIL_BYTES_MIN, LOG_TAIL_BYTES_MAX as u64)
         as usize
 }
 
-/// How much may be in flight to one follower. A full leader must be able to bring it up to date.
+/// How much may be in flight to one follower. It scales with the limit, so that a leader at its memory limit
+/// can still bring a follower up to date.
 pub(crate) fn inflight_bytes(flag: Option<u64>) -> usize {
     (limit_bytes(flag) / INFLIGHT_PART).clamp(INFLIGHT_BYTES_MIN, INFLIGHT_BYTES_MAX as u64)
         as usize
 }
 
-/// A snapshot's window is a number of parts, so they shrink with [`inflight_bytes`].
+/// The size of one part of a snapshot transfer. The transfer limits the number of parts in flight, so their
+/// size must shrink with [`inflight_bytes`].
 pub(crate) fn snapshot_part_bytes(flag: Option<u64>) -> usize {
     inflight_bytes(flag) / (INFLIGHT_BYTES_MAX / SNAPSHOT_PART_BYTES)
 }

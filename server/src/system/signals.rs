@@ -33,7 +33,8 @@ impl Early {
         for signal in [SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM] {
             flag::register(signal, Arc::default())?;
         }
-        // Without a terminal, SIGHUP comes from a hook of logrotate or of a certificate renewal.
+        // Ignore SIGHUP if there is no terminal. It then comes from a logrotate or certificate renewal hook,
+        // and must not stop the member.
         if std::fs::File::open("/dev/tty").is_err() {
             flag::register(SIGHUP, Arc::default())?;
         }

@@ -48,7 +48,7 @@ const FAULTS: [Code; 6] = [
 /// What the `--distributed-tracing-..` flags say.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// Takes `POST /v1/traces`.
+    /// The collector's base URL. Spans are posted to `/v1/traces` there.
     pub collector: Url,
     /// `service.name`
     pub service_name: String,

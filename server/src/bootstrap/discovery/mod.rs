@@ -22,11 +22,11 @@ use crate::flags::Discovery;
 use endpoint::Endpoint;
 use registry::{Entry, Fault, Registry};
 
-/// The pauses grow from 2 s to 2^8 s (etcd).
+/// The largest exponent of the retry backoff: pauses grow from 2 s to 2^8 s, as in etcd.
 const LONGEST_PAUSE: u32 = 8;
-/// The number of "Key already exists" in etcd's table.
+/// etcd's v2 error code for "Key already exists".
 const NODE_EXISTS: u64 = 105;
-/// The number of "Event index cleared" in etcd's table.
+/// etcd's v2 error code for "Event index cleared".
 const INDEX_CLEARED: u64 = 401;
 
 /// Why a member cannot join by discovery. The texts are etcd's.

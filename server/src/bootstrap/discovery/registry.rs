@@ -167,14 +167,14 @@ fn fault_of_client(error: ClientError) -> Fault {
     }
 }
 
-/// The JSON of a success.
+/// The JSON body of a successful response. Any other response becomes a `Fault`.
 fn read(answer: &HttpResponse) -> Result<Value, Fault> {
     if answer.status > 500 {
         return Err(Fault::Unreachable(format!("status {}", answer.status)));
     }
     let garbage = |reason: &str| Fault::Garbage(format!("status {}, {reason}", answer.status));
     if answer.body.is_empty() && answer.status == 200 {
-        // A long poll that ends without an event: the server stops.
+        // A watch ends without an event when the server shuts down.
         return Err(Fault::Unreachable("the server closed the watch".into()));
     }
     let body: Value =

@@ -12,7 +12,7 @@ pub use self::sockets::Sockets;
 pub(crate) use self::sockets::ask_peers;
 use crate::transport::grpc::{Failover, wait};
 
-/// Why a replacement has stopped.
+/// Why the replacement of a member has failed.
 #[derive(Debug)]
 pub enum Error {
     /// No endpoint gave a linearizable member list, and nothing was changed.
@@ -46,7 +46,7 @@ pub struct Survey {
     pub cluster: u64,
     /// From a linearizable read.
     pub members: Vec<Member>,
-    /// The IDs of those that are connected.
+    /// The IDs of the members for which `is_up` is true.
     up: Vec<u64>,
 }
 
@@ -61,8 +61,8 @@ impl Survey {
         Ok(Self { cluster, members, up })
     }
 
-    /// Whether the leader, or the member that was asked, is connected to this one. The caller's own
-    /// network does not matter.
+    /// Whether `member` is connected to the leader, or to the member that served the survey. Whether the
+    /// caller can reach it does not matter.
     #[must_use]
     pub fn is_up(&self, member: &Member) -> bool {
         self.up.contains(&member.id)

@@ -1,4 +1,5 @@
-//! The [`Environment`] of the procedures in production.
+//! The [`Environment`] (network, clock and log) in which the bootstrap and membership procedures run in
+//! production.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -18,7 +19,7 @@ use crate::transport::urls::Url;
 pub struct Sockets {
     /// Has the settings and the credentials for client ports.
     client: Failover,
-    /// By URL, and by whether they have the credentials.
+    /// Cached clients, by URL and by whether the endpoint is trusted with the credentials.
     clients: RefCell<BTreeMap<(String, bool), Failover>>,
     source: Option<IpAddr>,
     peer_tls: Option<ClientTls>,

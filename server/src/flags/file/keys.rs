@@ -26,7 +26,7 @@ const SECTIONS: [&str; 9] = [
     DISCOVERY_AUTH,
 ];
 
-/// Section, key and flag. The first row of a flag is the one that the reference shows.
+/// Section, key and flag. If a flag has several rows, the configuration reference shows the first.
 const NESTED: &[(&str, &str, &str)] = &[
     (CLIENT_SECURITY, "cert-file", "cert-file"),
     (CLIENT_SECURITY, "key-file", "key-file"),
@@ -79,7 +79,7 @@ const SIMILARITY_MIN: f64 = 0.4;
 pub(super) enum Key {
     Flag(Flag),
     Section(&'static str),
-    /// A key that etcd knows and that changes nothing, there or here.
+    /// A key that etcd accepts, but that has no effect in etcd or in Quorra.
     Unused,
 }
 

@@ -44,7 +44,8 @@ pub(super) enum Support {
     Works(&'static str),
     /// Only the default is accepted; the flag's text tells why.
     Refused,
-    /// It tunes what only etcd has: any value is accepted, with a warning that tells why.
+    /// The flag tunes something that only etcd has. Any value is accepted, with a warning that it has no
+    /// effect.
     Moot,
 }
 
@@ -103,8 +104,10 @@ impl Flag {
         is_unknown_to_etcd && !self.is_about_security()
     }
 
-    /// Checks the value of a variable or config key. For the settings that tolerate an invalid
-    /// value, this includes what would otherwise be refused only when the value is used.
+    /// Checks the value of a variable or config key.
+    ///
+    /// For settings that tolerate an invalid value, it also makes the checks that would otherwise fail later,
+    /// so that the caller can warn and ignore the value.
     pub(super) fn check_outside_command_line(&self, text: &str) -> Result<(), String> {
         self.kind.check(text)?;
         let is_negative = self.kind == Number && text.starts_with('-');

@@ -1,6 +1,6 @@
 //! The flags of etcd's that do not work here, with the reason.
 //!
-//! The release that a default was taken from is the latest one that has the flag.
+//! Each default is that of the latest etcd release that has the flag.
 
 use super::Kind;
 use super::Kind::{Bool, Duration, Ignored, Number, OneOf, Text};

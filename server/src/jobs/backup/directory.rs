@@ -12,7 +12,7 @@ use crate::system::atomic_file::AtomicFile;
 /// A file is synced in steps of this size. One large sync would delay a WAL on the same disk.
 const SYNC_BYTES: usize = 1 << 20;
 
-/// Only `prepare` creates it: if it is missing later, its volume may not be mounted.
+/// The backup directory. Only `prepare` creates it: if it is missing later, its volume may not be mounted.
 pub(super) struct Directory(pub(super) PathBuf);
 
 impl Directory {
@@ -26,7 +26,7 @@ impl Directory {
     }
 }
 
-/// Root cannot read the backup on an NFS export with `root_squash`.
+/// Adds advice to a permission error. Even root gets that error on an NFS export with `root_squash`.
 fn with_advice(error: io::Error) -> io::Error {
     let advice = "Only the user that wrote a backup can read it, so run as that user";
     match error.kind() {
@@ -49,7 +49,8 @@ impl Storage for Directory {
                 Err(error) => return Err(io::Error::new(error.kind(), format!("{name}: {error}"))),
             }
         }
-        // Retention may have deleted a file meanwhile, but then it is no longer listed.
+        // A file that retention has just deleted is absent from a second listing. Any other missing file is
+        // an error.
         if !vanished.is_empty()
             && let Some(name) = self.names(prefix)?.intersection(&vanished).next()
         {
@@ -63,7 +64,7 @@ impl Storage for Directory {
     }
 
     fn create(&self, name: &str, fill: Fill<'_>) -> io::Result<()> {
-        // A former leader may still be writing the same piece.
+        // Use a private temporary file, because a former leader may still be writing a file of the same name.
         let new = AtomicFile::create(&self.0.join(name), 0o600)?;
         let mut out = BufWriter::with_capacity(SYNC_BYTES, Synced(new.file()));
         fill(&mut out).and_then(|()| out.flush())?;

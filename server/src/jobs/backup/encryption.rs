@@ -98,7 +98,7 @@ impl Keys {
         sorted(self.all())
     }
 
-    /// The keys as members compare them. Several keys that encrypt together count as one.
+    /// A summary with which members compare their key files. Several keys that encrypt together count as one.
     pub(super) fn ring(&self) -> KeyRing {
         let sets = [self.recipients(), sorted(self.old.iter())].map(|keys| keys.join(" "));
         let is_private = |public| self.all().any(|it| it.identity.is_some() && it.public == public);
@@ -107,7 +107,8 @@ impl Keys {
             .with_offline_key(has_offline_key)
     }
 
-    /// Logs which keys encrypt, because `age -R` would use every line of the same file.
+    /// Logs which keys encrypt: only those on the first line. That may surprise users of `age -R`, which uses
+    /// every line.
     pub(super) fn log(&self) {
         let recipients = self.recipients();
         log::info!(

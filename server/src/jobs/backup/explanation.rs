@@ -1,4 +1,8 @@
 //! Says what cannot be restored from a backup, and what can.
+//!
+//! A *piece* is one file of a backup: a full backup, or a run of log entries. A *series* is a sequence of
+//! pieces without gaps. A *history* is one line of committed log entries, begun by a bootstrap, a restore or
+//! `--force-new-cluster`.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, UNIX_EPOCH};
@@ -33,7 +37,7 @@ pub fn start_time(full: &Piece) -> WallTime {
     full.start_time()
 }
 
-/// A sentence without its period.
+/// Describes a gap in the backed-up log, as a sentence without its period.
 #[must_use]
 pub fn describe_hole(hole: Hole) -> String {
     hole.to_string()
@@ -80,7 +84,8 @@ pub(crate) fn warnings(recovered: &Recovered, has_key: bool) -> Vec<String> {
     damaged.chain(others.into_iter().flatten()).collect()
 }
 
-/// A warning for each history that was restored or forced from that of `series`, and may have writes.
+/// A warning for each later history whose writes a restore of `series` would omit. Those histories descend
+/// from that of `series` by a restore or `--force-new-cluster`. The cluster `except` is ignored.
 pub(crate) fn omitted_of_descendants(
     target: &mut Target,
     series: Series,
@@ -108,10 +113,12 @@ pub(crate) fn omitted_of_descendants(
     }))
 }
 
-/// What is taken from a restore point. That decides how a refusal names other points.
+/// What is being restored. It decides whether an error suggests other points by `--at-point` or
+/// `--at-revision`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scope {
-    /// The whole state. A revision would leave out later changes of v2 keys, users and leases.
+    /// The whole state. A revision cannot identify it, because v2 keys, users and leases change between
+    /// revisions.
     Everything,
     /// Only v3 keys, which a revision determines.
     V3Keys,

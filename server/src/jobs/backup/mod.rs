@@ -22,11 +22,15 @@ pub use self::storage::Access;
 pub use self::target::Target;
 pub(crate) use self::worker::Worker;
 
-/// Begins the name of a checkpoint that a live import has kept.
+/// The file name prefix of the checkpoints (Raft snapshots) that a live import keeps before it replaces its
+/// data.
 pub(crate) const IMPORT_COPY_PREFIX: &str = "import-copy-";
 
-/// An empty file in `member/`: the member was restored from a cluster that had a continuous backup.
-/// The replicated state does not say so after a restore from a snapshot file, or below format level 3.
+/// The name of an empty file in `member/`, which records that the member was restored from a cluster with a
+/// continuous backup.
+///
+/// The replicated state lacks that fact after a restore from a snapshot file, and while the cluster's format
+/// level (its data format version) is below 3.
 pub(crate) const PARENT_BACKED_UP: &str = "parent-backed-up";
 
 /// The `--backup-*` flags.

@@ -1,4 +1,7 @@
 //! A backup target as the core sees it: a directory or a bucket, with encryption on top.
+//!
+//! A *piece* is one file of a backup: a full backup, or a run of log entries. A full backup's *marker* is a
+//! small file that says that the backup was read back and verified.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -22,7 +25,7 @@ const NAME_PREFIX: &str = "quorra-";
 const READ_BYTES: u64 = 1 << 20;
 /// How every encrypted file begins.
 pub(crate) const AGE_MAGIC: &[u8] = b"age-encryption.org/";
-/// An age header with one recipient, a nonce and a tag take more.
+/// Every valid encrypted file is at least this long: it has an age header, a nonce and a tag.
 const ENCRYPTED_BYTES_MIN: u64 = 200;
 
 type OnProgress = Box<dyn FnMut(&Piece, u64) + Send>;
@@ -32,7 +35,8 @@ pub struct Target {
     storage: Box<dyn Storage>,
     key_file: Option<PathBuf>,
     keys: Option<Keys>,
-    /// The last piece that was encrypted to a public key alone, and the digest of what was sent.
+    /// The last piece that was uploaded without a private key to decrypt it, and the SHA-256 of its
+    /// ciphertext. Such a piece is verified by that digest.
     sent: Option<(Piece, [u8; 32])>,
     /// Called with the piece that is being read, and the number of bytes read so far.
     pub on_progress: OnProgress,
@@ -61,7 +65,7 @@ impl Target {
         Self::with_access(location, key_file, &Access::default())
     }
 
-    /// The same, with a choice of how credentials may be obtained.
+    /// Like `new`, with a choice of how credentials may be obtained.
     ///
     /// # Errors
     /// See [`Self::new`].
@@ -97,7 +101,7 @@ impl Target {
         Ok((Catalog::of_listing(&sizes), sizes))
     }
 
-    /// The same, with retries unless credentials are missing or rejected.
+    /// Like `list`, but retries unless credentials are missing or rejected.
     ///
     /// # Errors
     /// If the target still cannot be reached.
@@ -229,7 +233,8 @@ impl Store for Target {
         }
     }
 
-    /// The marker of a full backup that cannot be decrypted here holds its digest.
+    /// Creates an empty file. Only the marker of a full backup that this member cannot decrypt has content:
+    /// the backup's digest, for later verification.
     fn touch(&mut self, name: &str) -> Result<(), Fault> {
         let sent = self.sent.filter(|(piece, _)| piece.marker() == name);
         let mut fill =
@@ -253,7 +258,7 @@ impl Source for Target {
     }
 }
 
-/// Notes the errors of the storage, which decryption would pass off as its own.
+/// A reader that records storage errors. Behind the decryption, they would look like a damaged file.
 struct Watched<'a>(Box<dyn Read + 'a>, &'a Cell<Option<String>>);
 
 impl Read for Watched<'_> {
@@ -262,7 +267,7 @@ impl Read for Watched<'_> {
     }
 }
 
-/// Reads parts. It holds what is left of the last one.
+/// Adapts `Parts` to `Read`. The second field is the unread rest of the current part.
 struct PartReader<'a>(Parts<'a>, Bytes);
 
 impl Read for PartReader<'_> {

@@ -1,4 +1,4 @@
-//! Receives and buffers the responses of a watch on the source.
+//! Receives and buffers the responses of a watch on the source, the etcd cluster that a live import copies.
 
 use std::sync::Arc;
 

@@ -1,4 +1,8 @@
 //! The files in which an import keeps the copies that it replaces.
+//!
+//! A live import holds a *copy* of the data of an etcd cluster, its *source*. If the source was restored from
+//! a backup, the old copy may have writes that exist nowhere else. So it is kept as a checkpoint (Raft
+//! snapshot) file.
 
 use std::fs::{self, File};
 use std::io;
@@ -13,7 +17,7 @@ pub(super) fn path_of(directory: &Path, revision: i64) -> PathBuf {
     directory.join(format!("{IMPORT_COPY_PREFIX}{revision}.snap"))
 }
 
-/// Gives a checkpoint a second name in `directory`, under which it outlives the member's use of it.
+/// Hard-links a checkpoint into `directory`, so that it survives when the member deletes the original.
 pub(super) fn keep(checkpoint: &Path, directory: &Path, revision: i64) -> io::Result<PathBuf> {
     let path = path_of(directory, revision);
     if !path.try_exists()? {

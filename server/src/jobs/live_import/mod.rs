@@ -1,4 +1,6 @@
 //! Runs [the driver of a live import](quorra_net::procedures::import) on a thread, with real sockets.
+//!
+//! A live import copies and follows the v3 data of a running etcd cluster, the *source* (`--import-from`).
 
 mod events;
 mod kept_copies;
@@ -33,7 +35,7 @@ pub struct Settings {
     pub password_file: Option<PathBuf>,
 }
 
-/// The thread.
+/// The event loop's handle to the import thread.
 pub(crate) struct Importer(UnboundedSender<(JobId, Box<ImportReport>)>);
 
 impl Importer {

@@ -1,4 +1,5 @@
-//! Checks whether the source's data will fit, and says what is not imported.
+//! Before a live import, checks that the data of the source (the etcd cluster in `--import-from`) will fit,
+//! and warns of what is not imported.
 
 use quorra_core::store::import::Release;
 use quorra_core::store::v3::Store;
@@ -8,9 +9,9 @@ use quorra_net::procedures::import::{Connection, Source};
 use super::source::Client;
 use crate::transport::grpc::wait;
 
-/// What an empty member and the buffers of an import take.
+/// The memory that an empty member and the buffers of an import take.
 const BASE_BYTES: u64 = 16 << 20;
-/// What a key takes in the index and the history, beyond its share of etcd's file.
+/// The memory that a key takes in the index and the MVCC history, beyond its share of etcd's database file.
 const KEY_BYTES: u64 = 48;
 
 /// This member's limits, in bytes.
@@ -55,7 +56,8 @@ pub(crate) fn preflight(client: &Client, room: &Room) -> Result<(), String> {
 fn check_room(bytes: u64, (keys, key_bytes): (usize, usize), room: &Room) -> Result<(), String> {
     // The allocator adds about a quarter to the size of etcd's file.
     let resident = BASE_BYTES + bytes + bytes / 4 + keys as u64 * KEY_BYTES;
-    // A higher limit has no larger reserve, so the sum is enough.
+    // The memory that is kept free for deleting and compacting keys. It never grows with the limit, so
+    // `resident + reserve` is also enough once the operator has raised the limit.
     let reserve =
         reserved_bytes(Store::cleanup_bytes_of(keys, key_bytes), room.memory.unwrap_or(0));
     let needs = [

@@ -1,4 +1,5 @@
-//! The calls, downloads and clock that the driver of an import uses.
+//! The I/O of a live import: requests to the source (the etcd cluster in `--import-from`), snapshot downloads
+//! and the clock.
 
 use std::fs::File;
 use std::io::{ErrorKind, Write};
@@ -26,7 +27,7 @@ use crate::transport::grpc::{self, Call, Dialer, Endpoint, Failover, Kind};
 use crate::transport::tls::ClientTls;
 use crate::util::password_file;
 
-/// The limit for each message of a snapshot.
+/// The timeout for each message of a snapshot download.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(300);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const WATCHERS_METRIC: &str = "etcd_debugging_mvcc_watcher_total ";
@@ -73,7 +74,8 @@ impl Client {
         Self { download, paths: Some(paths), ..self }
     }
 
-    /// An endpoint that is etcd's gRPC proxy. Unlike a member, that serves `/health` without `/version`.
+    /// Finds an endpoint that is etcd's gRPC proxy. Unlike a member, a proxy serves `/health` but not
+    /// `/version`.
     pub(super) fn find_proxy(&self) -> Option<String> {
         let is_proxy = |member: &SourceMember| {
             let status = |path| member.get(path, PROBE_TIMEOUT).map(|(status, _)| status);
@@ -256,7 +258,7 @@ impl Connection for SourceMember {
         request: &impl Message,
         limit: Duration,
     ) -> Result<A, CallError> {
-        // The future is large, and would be part of that of every caller.
+        // Box this large future, or it would enlarge the future of every caller.
         let answer =
             self.failover.within(limit, Box::pin(self.failover.ask(method, request, Kind::Read)));
         let answer = answer.await.map_err(|error| self.failed(&error))?;
@@ -269,7 +271,8 @@ impl Connection for SourceMember {
         self.stream("etcdserverpb.Watch/Watch", &request, false).await.map(Events::read)
     }
 
-    /// The file is deleted at once, and stays readable until the snapshot is dropped.
+    /// Downloads and verifies a snapshot. Its file is unlinked on return, and stays readable through the open
+    /// handle.
     async fn snapshot(&self) -> Result<Snapshot, CallError> {
         let file = Temporary(&self.download);
         self.download(file.0).await?;

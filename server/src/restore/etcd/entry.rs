@@ -97,8 +97,8 @@ impl RequestId {
         self.0 >> 48 == member.0 & 0xffff
     }
 
-    /// Whether its process started after this time, in milliseconds since 1970. The 40 bits wrap after
-    /// 34 years, so the shorter way around counts.
+    /// Whether the proposer's process started after this time, in milliseconds since 1970. The 40 bits wrap
+    /// after 34 years, so the two times are assumed to be less than 17 years apart.
     pub(super) fn is_after(self, milliseconds: u64) -> bool {
         const PERIOD: u64 = 1 << 40;
         (1..PERIOD / 2).contains(&((self.0 >> 8).wrapping_sub(milliseconds) % PERIOD))

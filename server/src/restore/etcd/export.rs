@@ -55,7 +55,7 @@ pub fn export(
     Ok(Exported { revision: state.revision(), unconfirmed_entries })
 }
 
-/// Writes both APIs of a state that has no unfinished work, and the checksum.
+/// Writes the v2 and v3 data of `state`, and the checksum. `state` must have no unfinished background work.
 pub(super) fn write_snapshot(
     state: &State,
     at: Position,

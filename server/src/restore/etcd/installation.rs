@@ -1,4 +1,7 @@
 //! Creates a data directory from an existing state, for a restore or a takeover.
+//!
+//! A *takeover* converts the data directory of a stopped etcd member in place. The state is written as a
+//! *checkpoint*, Quorra's Raft snapshot file.
 
 use std::path::{Path, PathBuf};
 
@@ -25,8 +28,8 @@ pub fn found(root: &Path, bootstrap: &Bootstrap, state: State) -> Result<(), Dat
         .map(drop)
 }
 
-/// The same in a locked directory, with a log that continues after `at`. Nothing is committed before the
-/// state was read back. Returns where etcd's files are now.
+/// Like `found`, in a locked directory and with a log that continues after `at`. The new files take effect
+/// only after the state was read back. Returns where etcd's files are now.
 pub(crate) fn install_state(
     directory: &mut DataDir,
     bootstrap: &Bootstrap,
@@ -49,7 +52,8 @@ pub(crate) fn install_state(
     directory.finish()
 }
 
-/// The same for a restore. If it fails, no empty `member/` stays, which would pass for a new member.
+/// Like `install_state`, for a restore. On failure it removes an empty `member/`, which would pass for a new
+/// member.
 pub(crate) fn install_restored(
     mut directory: DataDir,
     bootstrap: &Bootstrap,

@@ -1,8 +1,11 @@
-//! etcd's `member/` beside the files of version 0.1.0, which left it there after a takeover.
+//! Checks the `member/` directory of etcd that Quorra 0.1.0 left in place after a takeover (a conversion of
+//! etcd's data).
 //!
-//! etcd may have run on it again since, or a restored `member/` may have been put in its place. Then
-//! the directory holds two different histories, and only the operator can choose. File times prove
-//! nothing, because a copy changes them, so the contents are compared.
+//! Version 0.1.0 kept its own files directly in the data directory, which is called the *flat* layout.
+//!
+//! etcd may have run on `member/` again since, or a restored `member/` may have been put in its place. Then
+//! the directory holds two different histories, and only the operator can choose. File times prove nothing,
+//! because a copy changes them, so the contents are compared.
 
 use std::fs::File;
 
@@ -16,7 +19,7 @@ use super::takeover::{etcd_wal, lock_db};
 use crate::restore::inspection::{self, Inspected};
 use crate::storage::data_dir::{DataDir, Paths, choice};
 
-/// How many compacted revisions are skipped in the search for one that is left.
+/// The most revisions that `first_is_own` examines to find one that compaction has not removed.
 const REVISIONS_SEARCHED: usize = 10_000_000;
 
 /// Refuses a flat directory whose `member/` has provably changed since the takeover. Returns a lock
@@ -28,7 +31,7 @@ pub(crate) fn check_unchanged(directory: &DataDir) -> Result<Option<File>, Strin
     let Ok(etcd) = member::read(&paths.snap(), &wal, true) else { return Ok(lock) };
     let (ids, revision) = (etcd.bootstrap, etcd.state.revision());
     drop(etcd.state);
-    // Changes of v2 keys, users or leases take no revision.
+    // Changes of v2 keys, users or leases do not raise the revision, so also compare process start times.
     let has_run_again = etcd.last_request.zip(first_known_start(directory));
     let has_run_again = has_run_again.is_some_and(|(request, start)| request.is_after(start));
     let change = match inspection::read(directory)? {
@@ -59,8 +62,8 @@ fn first_known_start(directory: &DataDir) -> Option<u64> {
     Identity::of_segment(&header).map(|identity| identity.incarnation.0)
 }
 
-/// Why etcd's newest revision cannot be the one at which Quorra took over, if it cannot. Changes that
-/// were taken over have no time, and those that Quorra made have one.
+/// Returns a reason if `etcd_revision` cannot be the revision at which Quorra took over. That boundary is
+/// visible because imported revisions have no timestamp, and those that Quorra wrote have one.
 fn other_history(replica: Replica, etcd_revision: i64) -> Result<Option<String>, String> {
     let (state, _) = replica.into_final_state().map_err(|error| error.to_string())?;
     let store = state.v3();
@@ -74,7 +77,7 @@ fn other_history(replica: Replica, etcd_revision: i64) -> Result<Option<String>,
     })
 }
 
-/// Whether Quorra made the first of these revisions of which anything is left.
+/// Finds the first of `revisions` that has survived compaction, and returns whether Quorra wrote it.
 fn first_is_own(store: &Store, revisions: impl Iterator<Item = i64>) -> Option<bool> {
     let authorship = revisions.take(REVISIONS_SEARCHED).find_map(|it| store.authorship(it))?;
     Some(authorship.time.0 != 0)

@@ -49,7 +49,8 @@ pub(super) struct Log {
 }
 
 impl Log {
-    /// Reads all files of a directory. The store has applied everything up to that index.
+    /// Reads all WAL files in `directory`. etcd's database already includes the entries up to
+    /// `applied_index`.
     pub(super) fn read(directory: &Path, applied_index: u64) -> Result<Self, String> {
         let named =
             |path: &Path, reason: &dyn std::fmt::Display| format!("{}: {reason}", path.display());

@@ -32,7 +32,7 @@ pub(super) struct Imported {
     pub(super) bootstrap: Bootstrap,
     /// Its Raft term, which its clients have seen.
     pub(super) term: Term,
-    /// Both stores.
+    /// The v2 and v3 stores.
     pub(super) state: State,
     /// How many keys were attached to a lease that no longer exists.
     pub(super) orphans: u64,
@@ -87,7 +87,8 @@ pub(super) fn read(snap: &Path, wal: &Path, alone: bool) -> Result<Imported, Str
     let members = current.values().cloned().collect();
     let bootstrap = Bootstrap { cluster: log.cluster, member: log.member, members };
     let membership = Membership { cluster: log.cluster, members: current, removed };
-    // etcdutl keeps the bucket of a snapshot of ours, and makes an empty v2 store beside it.
+    // A Quorra snapshot has its v2 data in an extra bbolt bucket. A restore with etcdutl keeps that bucket
+    // but creates an empty v2 store, so prefer the bucket.
     let ours = import_v2(&bolt).map_err(|error| at(&path, error))?.filter(|_| is_restored);
     let is_from_etcd = ours.is_none();
     let v2 = ours.map_or_else(|| v2.finish().map_err(|error| at(snap, error)), Ok)?;
@@ -123,8 +124,8 @@ fn recover_cluster(
     database: &Particulars,
     release: Release,
 ) -> Result<Recovered, String> {
-    // Since 3.6 etcd has no v2 API, and the members in the database are the valid ones. A database that
-    // was only just restored can be of a later release than the tool that restored it.
+    // Since 3.6, etcd has no v2 API and the database's member list is authoritative, so no `.snap` file is
+    // needed. The exception is a cluster that never had a leader: an older tool may just have restored it.
     let was_never_led = log.term <= 1;
     let is_before_3_6 = release != Release::default() && release < Release::V3_6;
     let needs_snapshot = was_never_led || is_before_3_6 || !database.is_versioned;

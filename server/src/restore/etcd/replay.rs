@@ -45,7 +45,8 @@ mod field {
 /// etcd's default for `--bcrypt-cost`.
 const BCRYPT_COST: u32 = 10;
 
-/// The way out when an entry cannot be replayed. etcd 3.4 only marks entries as applied with a write.
+/// The advice when an entry cannot be replayed. It includes a put, because etcd 3.4 saves its applied index
+/// only with a write.
 const ADVICE: &str = "Let etcd apply it: start etcd again (with the rest of its cluster, if it has \
     one), put any key, stop etcd with SIGTERM, and then start Quorra";
 

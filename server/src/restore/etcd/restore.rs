@@ -53,7 +53,7 @@ pub fn restore(asked: &Restore) -> Result<Restored, String> {
     restore_with_wal_dir(asked, None)
 }
 
-/// The same for a member that will run with this `--wal-dir`.
+/// Like `restore`, for a member that will run with this `--wal-dir`.
 ///
 /// # Errors
 /// See [`restore`].
@@ -120,7 +120,7 @@ pub(crate) fn load(path: &Path) -> Result<(State, bool), String> {
         .map_err(|error| error.to_string())
 }
 
-/// Whether nothing is there but what a freshly formatted volume has.
+/// Whether the path is absent, or a directory that holds at most `lost+found`.
 fn is_free(path: &Path) -> bool {
     let is_empty =
         |entries: fs::ReadDir| entries.flatten().all(|entry| entry.file_name() == "lost+found");

@@ -1,4 +1,7 @@
 //! `snapshot save --data-dir --salvage`: what is intact of damaged or set-aside files, as a snapshot.
+//!
+//! A state is *set aside* (kept in `member/set-aside`) when a repair replaces a member's damaged or diverged
+//! data.
 
 use std::io::Write;
 use std::path::Path;
@@ -17,20 +20,20 @@ use crate::storage::data_dir::SetAside;
 const PASSWORD_LENGTH: usize = 24;
 const BCRYPT_COST: u32 = 10;
 
-/// One set of files, and what it yields.
+/// One set of files (the member's own, or a set-aside state), and what was recovered from it.
 struct Candidate {
     files: SetAside,
     salvaged: Salvaged,
     unconfirmed_entries: u64,
-    /// The password of `root` in an API whose users are lost.
+    /// The generated password of `root`, who becomes the only user of the v2 or v3 API if its users are lost.
     password: String,
 }
 
 /// Writes a snapshot of the newest intact state, and returns the lines that say what it lacks.
 ///
-/// `root` is the data directory of a stopped member, or the directory of one set-aside state. A
-/// member whose own files are damaged or incomplete also offers what its self-repairs have set aside.
-/// Nothing is written to either.
+/// `root` is the data directory of a stopped member, or the directory of one set-aside state. If a member's
+/// own files are damaged or incomplete, the damaged files that it set aside earlier are tried too. Nothing in
+/// `root` is modified.
 ///
 /// # Errors
 /// If the member is running, no state can be recovered, or `out` fails.

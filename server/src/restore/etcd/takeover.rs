@@ -27,7 +27,7 @@ pub fn take_over(root: &Path, alone: bool) -> Result<(), String> {
     }
 }
 
-/// The same for a locked directory with [`Contents::Etcd`].
+/// Like `take_over`, for a locked directory with [`Contents::Etcd`].
 pub(crate) fn take_over_locked(directory: &mut DataDir, alone: bool) -> Result<(), String> {
     let paths = directory.target().clone();
     let wal = etcd_wal(&paths)?;
@@ -86,8 +86,8 @@ pub(super) fn lock_db(paths: &Paths) -> Result<Option<File>, String> {
     }
 }
 
-/// Deals with a `member/snap/db` beside Quorra's own WAL. A refused start of etcd leaves an empty
-/// one, which a cold backup would mistake for the member's data.
+/// Removes or moves away a `member/snap/db` beside Quorra's own WAL. etcd leaves an empty one when it fails
+/// to start here, and a script that backs up that file would mistake it for the member's data.
 pub(crate) fn clear_stray_db(directory: &DataDir) -> Result<(), String> {
     let db = directory.paths().snap().join("db");
     let Ok(snapshot) = Snapshot::open(&db) else { return Ok(()) };

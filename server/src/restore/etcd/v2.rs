@@ -43,8 +43,8 @@ impl Replay {
         carry_out(&mut self.store, &mut self.documents, request);
     }
 
-    /// Spends the indices of writes below `/0`. Later requests depend on them: they name indices in
-    /// their conditions and in the keys of queues.
+    /// Advances the v2 index for `count` writes below `/0`. The index must match etcd's, because later
+    /// requests use it in their conditions and in the names of in-order keys.
     pub(super) fn spend_indices(&mut self, count: usize) {
         for _ in 0..count {
             self.store.touch();

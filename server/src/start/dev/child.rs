@@ -14,7 +14,10 @@ use crate::system::os;
 
 pub(super) const ROLE: &str = "--internal-child";
 
-/// The caller adds the program and its arguments, and spawns it from the main thread.
+/// A command whose process gets `signal` when this process dies.
+///
+/// The caller adds the program and its arguments, and spawns it from the main thread, because Linux ties the
+/// signal to the spawning thread.
 pub(super) fn command(signal: Signal) -> io::Result<Command> {
     let mut command = Command::new(env::current_exe()?);
     command.args(["dev", ROLE, &process::id().to_string(), &signal.as_raw().to_string()]);

@@ -76,7 +76,8 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Reads the logs, because a request might reach another server that has taken the port.
+    /// Whether all members are ready. It reads their logs, because a request might reach another server that
+    /// has taken the port.
     pub(super) fn is_ready(&mut self, deadline: Instant) -> io::Result<bool> {
         let mut are_ready = true;
         for member in &mut self.members {
@@ -95,7 +96,8 @@ impl Cluster {
         Ok(are_ready)
     }
 
-    /// Returns how many members still run. They carry on, because a test may kill one on purpose.
+    /// Reports the members that have exited, and returns how many still run. Those keep running, because a
+    /// test may kill a member on purpose.
     pub(super) fn report_exits(&mut self) -> io::Result<usize> {
         for at in (0..self.members.len()).rev() {
             if let Some(status) = self.members[at].process.try_wait()? {

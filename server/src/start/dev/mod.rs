@@ -26,7 +26,8 @@ type Signals = SignalsInfo<WithRawSiginfo>;
 const DEFAULT_PORT: u16 = 2379;
 const START_TIME_MAX: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// As with `env` and `timeout`, so that it differs from the usual exit codes of a command.
+/// The exit code if `quorra dev` itself fails. As with `env` and `timeout`, it differs from a command's usual
+/// codes.
 const OWN_FAILURE: u8 = 125;
 /// The `si_code` of Ctrl-C, which the terminal sends to the whole process group.
 const SI_KERNEL: i32 = 0x80;
@@ -162,7 +163,8 @@ fn run_command(
         }
         let pid = Pid::from_child(&process);
         for signal in signals.wait().filter(|it| it.si_signo != SIGCHLD) {
-            // Programs such as `timeout` leave the process group.
+            // Ctrl-C has already reached the command, unless the command left the process group, as `timeout`
+            // does.
             if signal.si_code != SI_KERNEL || getpgid(Some(pid)) != Ok(getpgrp()) {
                 kill_process(
                     pid,

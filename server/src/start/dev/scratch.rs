@@ -14,8 +14,8 @@ use crate::system::entropy::random_hex;
 
 pub(super) const ROLE: &str = "--internal-cleaner";
 const PREFIX: &str = "quorra-dev-";
-/// Created once the lock is held. No other process deletes a directory unless this file holds the
-/// directory's name, so a copy under another name stays.
+/// A file that holds the directory's name, and is created once the lock is held. Other processes delete a
+/// directory only if the name matches, so a copy under another name is safe.
 const MARKER: &str = "deleted-when-unlocked";
 
 pub(super) struct Scratch {

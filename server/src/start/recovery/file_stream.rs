@@ -24,7 +24,7 @@ const THREADS: u64 = 3;
 /// Each thread has one chunk ready, and reads another.
 const CHUNKS_AHEAD: usize = 2 * THREADS as usize;
 
-/// The buffers of whole chunks that were dropped.
+/// Full-size buffers of dropped chunks, kept for reuse.
 pub(super) type Spares = Arc<Mutex<Vec<MmapMut>>>;
 
 struct Chunk {
@@ -133,7 +133,8 @@ impl Source {
         Ok(Bytes::from_owner(Chunk { buffer: Some(buffer), spares: Arc::downgrade(spares) }))
     }
 
-    /// Fails if the chunk seems to be cached, and for the end of a file that is not aligned.
+    /// Reads a chunk with direct I/O. Fails if the chunk seems to be cached, or is the unaligned end of the
+    /// file. The caller then reads through the page cache.
     fn read_past_cache(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         let length = buffer.len() as u64;
         let direct =

@@ -14,7 +14,7 @@ use super::progress::Progress;
 use crate::system::os::{self, Room};
 use crate::telemetry::logging::FATAL;
 
-/// Recovery allocates a few megabytes in this time.
+/// How often memory is checked. Recovery allocates only a few megabytes in this time.
 const INTERVAL: Duration = Duration::from_millis(5);
 /// The guard exits when the remaining memory falls to a sixteenth of the total, capped at this size.
 const MARGIN_BYTES_MAX: u64 = 128 << 20;
@@ -49,7 +49,7 @@ fn refusal(room: Room, (read, total): (u64, u64)) -> Option<String> {
     }
     let megabytes = |bytes: u64| bytes / 1_000_000;
     let need = match megabytes(used_bytes).saturating_mul(total).checked_div(read) {
-        // With one margin, the estimate could be the size that was just refused.
+        // Add the margin twice. Otherwise the advised size could equal the one that was just found too small.
         Some(estimate) => format!("about {} MB", estimate + megabytes(2 * margin)),
         None => format!("more than {} MB", megabytes(used_bytes + margin)),
     };

@@ -22,11 +22,12 @@ use memory_guard::MemoryGuard;
 use progress::Progress;
 use read_ahead::ReadAhead;
 
-/// A shorter recovery logs no progress, and leaves probes to the member.
+/// For this long, recovery logs no progress and answers no health probes. After a short recovery, the event
+/// loop answers them.
 const QUIET_TIME: Duration = Duration::from_secs(1);
 const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
-/// Below this memory limit nothing is read ahead, because the buffers would not fit in the margin.
+/// Below this memory limit nothing is read ahead, because the buffers would take too much of the headroom.
 const READ_AHEAD_LIMIT_MIN: u64 = 2 << 30;
 
 /// The part of a start in which data is loaded into memory.

@@ -1,9 +1,11 @@
 //! Reads the next piece of a file on another thread, while recovery works on the previous one.
 //!
-//! That thread also takes most of the page faults, which cost as much as all other work together.
-//! Buffers are allocated on the caller's thread, first touched by the reader, and freed by the
-//! caller, whose allocator then uses their pages for the stores (see `.cargo/config.toml`).
-//! While the store keeps its large records in the pieces themselves, those are not copied at all.
+//! The reader thread also takes most of the page faults, which cost as much as all other work together.
+//! Buffers are allocated on the caller's thread, first touched by the reader, and freed by the caller, whose
+//! allocator then reuses their pages for the key-value stores (see `.cargo/config.toml`).
+//!
+//! A *piece* is the result of one read. The store may keep large records as slices of a piece, which is then
+//! not freed. While that happens, pieces are passed on without being copied into a buffer.
 
 use std::collections::VecDeque;
 use std::io;
@@ -17,7 +19,7 @@ use super::file_stream::{CHUNK_BYTES, FileStream, Spares};
 use crate::storage::data_dir::Paths;
 use crate::system::threads;
 
-/// A piece that is still in use after this many more was kept by the store.
+/// If a piece is still referenced after this many further reads, the store is assumed to have kept it.
 const KEPT_AFTER_PIECES: usize = 4;
 
 /// The threads end after this is dropped. It must not be used after a file has changed.
@@ -86,7 +88,8 @@ impl ReadAhead {
     }
 }
 
-/// Copies the piece into `buffer`, unless that has no room and one chunk has it all.
+/// Reads a piece into `buffer`. If `buffer` has no capacity and the piece lies within one chunk of the
+/// stream, returns a slice of that chunk instead of a copy.
 fn read_piece(
     paths: &Paths,
     spares: &Spares,

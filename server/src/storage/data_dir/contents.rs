@@ -13,7 +13,7 @@ use super::paths::{INCARNATION, Paths, checkpoint, has_etcd_segments, has_segmen
 /// What a data directory holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Contents {
-    /// Nothing that a member could lose.
+    /// No member data.
     Empty,
     /// A member in the current layout.
     Member,
@@ -22,7 +22,8 @@ pub enum Contents {
     Flat,
     /// A member of etcd.
     Etcd,
-    /// A takeover, migration or restore that was interrupted after its commit point.
+    /// A takeover of etcd's data, a migration from 0.1.0 or a restore was interrupted after its commit point,
+    /// and must be completed.
     Unfinished,
 }
 
@@ -87,7 +88,8 @@ pub(super) fn is_flat(root: &Path, is_beside_etcd: bool) -> Result<bool, DataDir
     let small = [flat.of(File::Origin), flat.of(File::Mark), root.join(INCARNATION)];
     // A directory with an `owner` file is in use by the current layout, as with `--wal-dir DATA/wal`.
     let has_wal = has_segments(&flat.wal)? && layout::owner(&flat.wal).is_none();
-    // A checkpoint alone beside etcd's files is a takeover that 0.1.0 did not complete.
+    // A checkpoint (Raft snapshot) alone beside etcd's files does not count: 0.1.0 was interrupted while it
+    // converted them.
     let has_checkpoint = names(&flat.snap())?.iter().any(|name| checkpoint(name).is_some())
         && layout::owner(&flat.snap()).is_none()
         && !is_beside_etcd

@@ -15,7 +15,7 @@ pub enum DataDirError {
     Both(PathBuf),
     /// The incarnation file, which counts starts, is malformed.
     Incarnation(PathBuf),
-    /// A checkpoint that was just written breaks this rule.
+    /// A checkpoint (Raft snapshot) that was just written failed verification, for this reason.
     Unreadable(PathBuf, &'static str),
     /// Its files do not belong together. The text names the cause and the way out.
     Conflict(String),

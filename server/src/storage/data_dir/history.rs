@@ -1,4 +1,5 @@
-//! Moves a member aside for `--join-history`. The data directory itself stays, because it may be a mount point.
+//! For `--join-history`, moves a member's files into `yielded/`, so that it can join another cluster empty.
+//! The data directory itself stays, because it may be a mount point.
 
 use std::path::{Path, PathBuf};
 
@@ -33,7 +34,8 @@ pub(super) fn resume_leaving(root: &Path) -> Result<(), DataDirError> {
     finish_leaving(root).map(drop)
 }
 
-/// Brings in the WAL from any `--wal-dir`, so that the old member is complete and the new one can use that.
+/// Moves the WAL from any `--wal-dir` to the old member's other files, which frees that directory for the new
+/// member. Then gives `LEAVING` its final name, and returns that path.
 fn finish_leaving(root: &Path) -> Result<PathBuf, DataDirError> {
     let (partial, member) = (root.join(LEAVING), root.join(LEAVING).join("member"));
     if let Some(mut layout) = Layout::read(&member)?

@@ -1,4 +1,5 @@
-//! Converts a directory to the current layout, for a takeover, a restore, or the migration from 0.1.0.
+//! Converts a directory to the current layout: for a takeover of etcd's data, a restore, or the migration
+//! from version 0.1.0, whose *flat* layout had no `member/`.
 //!
 //! 1. **Stage.** The new files are written to `member/quorra.tmp/`. Nothing else has changed, and
 //!    another attempt starts again from nothing.
@@ -21,11 +22,12 @@ use super::paths::{self, ETCD_GUARD, INCARNATION, Paths, is_same};
 
 const STAGED: &str = "quorra.tmp";
 const COMMITTED: &str = "quorra.new";
-/// etcd starts reading at the last segment whose index, the second number, is low enough.
+/// The directory that blocks etcd (step 2). etcd starts reading at the last segment whose index, the second
+/// number, is low enough. This name sorts last and has index 0, so etcd always picks it.
 const ETCD_BLOCK: &str = "ffffffffffffffff-0000000000000000.wal";
-/// In the staging directory: the name of the directory that etcd's files move to.
+/// A file in the staging directory. It holds the name of the directory that etcd's files move to.
 const ARCHIVE: &str = "archive";
-/// In the staging directory: the member's files are those of version 0.1.0.
+/// An empty file in the staging directory, which marks a migration from version 0.1.0.
 const MIGRATION: &str = "migration";
 
 pub(crate) fn is_staged(paths: &Paths) -> bool {
@@ -44,7 +46,8 @@ pub(crate) fn discard(paths: &Paths) -> Result<(), DataDirError> {
     durable::remove_all(&paths.member.join(STAGED))
 }
 
-/// Creates the staging directory, and returns where a checkpoint and `origin` are to be written.
+/// Creates the staging directory, and returns the paths for the member's first files: its checkpoint (Raft
+/// snapshot) and `origin` (its bootstrap configuration).
 pub(crate) fn stage(paths: &Paths) -> Result<Paths, DataDirError> {
     durable::make(&paths.member)?;
     let staged = Paths::flat(&paths.member.join(STAGED));
@@ -62,7 +65,7 @@ pub(crate) fn stage_migration(paths: &Paths) -> Result<(), DataDirError> {
     durable::write(&stage(paths)?.member.join(MIGRATION), "")
 }
 
-/// From here on the directory is Quorra's.
+/// Blocks etcd and commits the staged files (steps 2 and 3). From then on the directory is Quorra's.
 pub(crate) fn commit(paths: &Paths) -> Result<(), DataDirError> {
     for directory in [&paths.wal, &paths.default_wal()] {
         durable::make(directory)?;
@@ -121,7 +124,8 @@ fn archive_etcd(root: &Path, paths: &Paths, archive: &Path) -> Result<(), DataDi
             durable::make(archive)?;
             durable::make(&archive.join(name))?;
             match to.exists() {
-                // The rest of a copy, or an empty `db` of an etcd start that was refused meanwhile.
+                // Already archived. `from` is left from an interrupted move, or is an empty `db` from a
+                // failed start of etcd since then.
                 true => durable::remove(&from)?,
                 false => durable::relocate(&from, &to)?,
             }
@@ -146,8 +150,8 @@ fn is_etcds(name: &Path) -> bool {
 
 /// Moves the files of version 0.1.0 from the data directory into `member/`.
 fn adopt_flat(root: &Path, paths: &Paths, layout: &Layout) -> Result<(), DataDirError> {
-    // Version 0.1.0 refuses a directory with `member/` once the first two are gone. Until then its
-    // data is complete, and it can run without `incarnation`.
+    // The order matters. Version 0.1.0 can run without `incarnation`, and refuses a directory with `member/`
+    // once `origin` is gone too. So it never starts on partly moved data.
     let small = [INCARNATION.to_owned(), File::Origin.to_string(), File::Mark.to_string()];
     for name in small.iter().filter(|name| root.join(name).exists()) {
         durable::relocate(&root.join(name), &paths.member.join(name))?;

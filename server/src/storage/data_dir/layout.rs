@@ -28,7 +28,8 @@ pub(super) struct Layout {
     pub(super) wal_dir: Option<PathBuf>,
     /// A restore, a takeover or a migration has created `member/`. Version 0.2.0 ignores this field.
     pub(super) began_with_data: bool,
-    /// Releases before 0.4.0 must not start on it.
+    /// The member has given way to a cluster with a conflicting log, and must serve no clients. This is
+    /// stored as a higher layout version, because releases before 0.4.0 would otherwise serve the data.
     pub(super) has_yielded: bool,
 }
 
@@ -52,7 +53,7 @@ impl Layout {
 
     /// Reads the file in a directory, if there is one.
     pub(super) fn read(directory: &Path) -> Result<Option<Self>, DataDirError> {
-        // With the WAL in its default place, the `owner` file there holds all that is needed.
+        // If `layout` is corrupt and the WAL is in its default place, the WAL's `owner` file supplies the ID.
         let wal = Paths::flat(directory).wal;
         let id = owner(&wal).filter(|_| has_segments(&wal).unwrap_or(false));
         Self::read_or(
@@ -105,7 +106,9 @@ impl Layout {
         }
     }
 
-    /// Creates whatever is missing of a member's directories, etcd's guards, `owner` and `layout`.
+    /// Creates whatever is missing of a member's directories, the guard files that keep etcd from starting,
+    /// `owner` and `layout`.
+    ///
     /// If all of it is there, nothing is written, so a member also starts on a full disk.
     pub(super) fn establish(self, paths: &Paths) -> Result<(), DataDirError> {
         for directory in [paths.default_wal(), paths.wal.clone()] {
@@ -130,7 +133,8 @@ pub(super) fn owner(directory: &Path) -> Option<String> {
     fs::read_to_string(directory.join(OWNER)).ok().map(|text| text.trim().to_owned())
 }
 
-/// Checks that the WAL directory holds this member's WAL, or none while there is none elsewhere.
+/// Checks that the WAL directory holds this member's WAL. It may be empty only if the member has no WAL
+/// elsewhere.
 pub(super) fn check_wal(paths: &Paths, layout: Option<&Layout>) -> Result<(), DataDirError> {
     let (wal, member) = (shell_word(&paths.wal), shell_word(&paths.member));
     let conflict = |text: String| Err(DataDirError::Conflict(text));

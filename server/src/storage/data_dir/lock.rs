@@ -3,8 +3,9 @@
 //! The directories are locked with `flock`, which is all that versions 0.2.0 and 0.3.0 do. NFS and FUSE do
 //! not pass a directory's lock on to other hosts, so a regular file is locked as well.
 //!
-//! That file lies in `member/`, `proxy/` or a `--wal-dir`, and never in the data directory itself. Without
-//! `member/` that must be empty, or `snapshot restore` of etcd and of earlier versions would refuse it.
+//! That file lies in `member/`, `proxy/` or a `--wal-dir`, and never in the data directory itself. A data
+//! directory without `member/` must be empty, or `snapshot restore` of etcd and of earlier versions would
+//! refuse it.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
@@ -20,8 +21,10 @@ use crate::storage::disk::{LockCheck, failure_of};
 
 /// Only its lock has a meaning, and not its content.
 pub(super) const LOCK_FILE: &str = "quorra.lock";
-/// Locked instead, where they exist, if a full disk has no room for the lock file. A member has two,
-/// because either may be replaced while it runs. The others are those of a `--wal-dir` and of a proxy.
+/// Existing files that are locked instead if a full disk has no room for `LOCK_FILE`.
+///
+/// `member/` has two, `layout` and `mark`, because either may be replaced while the member runs. `owner` is
+/// in a `--wal-dir`, and `cluster` in `proxy/`.
 const SUBSTITUTES: [&str; 4] = [LAYOUT, "mark", OWNER, "cluster"];
 /// The file that version 0.1.0 locks.
 pub(super) const FLAT_LOCK: &str = "lock";
@@ -78,7 +81,8 @@ impl Lock {
         }
         match File::options().write(true).create_new(true).mode(0o600).open(&path) {
             Ok(file) => {
-                // The member's user must be able to open what an interrupted command of root leaves.
+                // Give the file to the directory's owner, so that the member can open it if a command run as
+                // root leaves it behind.
                 let _not_root = directory
                     .metadata()
                     .and_then(|it| fchown(&file, Some(it.uid()), Some(it.gid())));
@@ -87,7 +91,7 @@ impl Lock {
             Err(error) if error.kind() == ErrorKind::AlreadyExists || path.exists() => {
                 self.hold(directory, &path, at(&path, self.open(&path))?, false)
             }
-            // Only a running member can free space.
+            // A full disk must not prevent the start, because only a running member can free space.
             Err(error)
                 if failure_of(&error) == DiskFailure::Full
                     && substitutes(directory).next().is_some() =>
@@ -103,7 +107,8 @@ impl Lock {
         for path in substitutes(directory) {
             is_taken |= self.hold(directory, &path, at(&path, self.open(&path))?, false)?;
         }
-        // Another process may have found space meanwhile, and checked the substitutes too early.
+        // Another process may have created the lock file meanwhile, and checked the substitutes before they
+        // were locked here.
         Ok(self.add_existing(directory, LOCK_FILE)? || is_taken)
     }
 
@@ -162,7 +167,8 @@ impl Lock {
             Access::Shared => file.try_lock_shared(),
         };
         match locked {
-            // The previous holder may have removed the file after it was opened here.
+            // Check that the path still names this file: the previous holder may have removed it since it was
+            // opened.
             Ok(()) if identity(path.metadata()) == identity(file.metadata()) => {
                 self.held().push(Held {
                     file,

@@ -24,6 +24,10 @@
 //! previous process may have died with data only in the page cache, so every file is synced before recovery
 //! sees it. After a failed fsync, Linux marks unwritten pages as clean. Each directory is therefore modified
 //! before it is synced, and recovery rewrites the end of the WAL.
+//!
+//! A *checkpoint* is a Raft snapshot on disk. A *takeover* converts etcd's data in place. A *flat* directory
+//! is one of version 0.1.0, without `member/`. A *history* is one line of committed log entries, begun by a
+//! bootstrap, a restore or `--force-new-cluster`. A *verdict* records which of two histories gives way.
 
 mod contents;
 mod durable;
@@ -103,7 +107,7 @@ pub struct DataDir {
 }
 
 impl DataDir {
-    /// Lets the disk lanes notice that a network file system has dropped the lock.
+    /// Lets the disk threads notice that a network file system has dropped the lock.
     pub(crate) fn lock_check(&self) -> std::io::Result<crate::storage::disk::LockCheck> {
         self.lock.check()
     }
@@ -134,8 +138,8 @@ impl DataDir {
         Self::with_access(root, wal_dir, Access::Exclusive)
     }
 
-    /// The same for a reader: other readers may use it too, and it may be read-only. Without
-    /// `wal_dir` the WAL is where the member last had it.
+    /// Like `lock`, for a reader: other readers may use the directory too, and it may be read-only. Without
+    /// `wal_dir`, the WAL is where the member last had it.
     pub(crate) fn lock_shared(root: &Path, wal_dir: Option<&Path>) -> Result<Self, DataDirError> {
         let recorded = recorded_wal_dir(root)?;
         Self::with_access(root, wal_dir.or(recorded.as_deref()), Access::Shared)
@@ -191,8 +195,8 @@ impl DataDir {
         Ok(Self { root: root.to_path_buf(), paths, target, contents, lock })
     }
 
-    /// Creates and locks `member/` before the first write. Until it exists, other hosts are not kept out,
-    /// so one of them may have been first.
+    /// Creates and locks `member/` before the first write. Until it exists, other hosts on a network volume
+    /// are not locked out, so this fails if one of them has changed the contents meanwhile.
     pub(crate) fn create_member(&self) -> Result<(), DataDirError> {
         make(&self.target.member)?;
         let is_newly_locked = self.lock.add_file_in(&self.target.member)?;
@@ -264,7 +268,8 @@ impl DataDir {
             }
         }
         if !removed.is_empty() {
-            // Without a thread, they are closed here.
+            // Closing the files frees their space, which is slow. If no thread can be started, they are
+            // closed here.
             _ = threads::spawn("disk-delete", move || drop(removed));
         }
         if self.contents != Contents::Flat {
@@ -286,8 +291,7 @@ impl DataDir {
         durable::relocate(&db, &aside).map(|()| Some(aside))
     }
 
-    /// The core's files, each of them synced. Files with other names are not ours and
-    /// are left alone.
+    /// Lists and syncs the files that recovery reads. Files with other names are left alone.
     ///
     /// # Errors
     /// If a file or directory cannot be listed or synced.

@@ -13,7 +13,7 @@ pub use crate::storage::disk::Paths;
 
 /// Counts the member's starts.
 pub(super) const INCARNATION: &str = quorra_net::procedures::start::RecordFile::Incarnation.name();
-/// The extension of the files that a self-repair has set aside.
+/// The extension of the damaged files that a member keeps when it repairs itself from the leader.
 pub(crate) const DAMAGED: &str = "damaged";
 
 impl Paths {
@@ -44,7 +44,7 @@ impl Paths {
         states.iter().flat_map(super::SetAside::paths).map(Path::to_path_buf).collect()
     }
 
-    /// The core's files, in order. Nothing is synced or changed.
+    /// The files that recovery reads, sorted. Nothing is synced or changed.
     pub(crate) fn list(&self) -> Result<Vec<Found>, DataDirError> {
         let mut files = vec![File::Origin, File::Mark, File::Repair];
         files.retain(|file| self.of(*file).exists());

@@ -1,4 +1,8 @@
 //! The small files in `member/` that steer a start. [`records`] has their formats and their write order.
+//!
+//! An *incarnation* is the number of one start of the member. A *history* is one line of committed log
+//! entries, begun by a bootstrap, a restore or `--force-new-cluster`. A history has *yielded* if it gave way
+//! to another one, and its members serve no clients.
 
 use std::fs::{self, OpenOptions};
 use std::io::{ErrorKind, Write};

@@ -1,9 +1,12 @@
-//! States that a repair has replaced. Each has a directory `member/set-aside/NUMBER/`, which only an
-//! operator deletes, unless it holds a precautionary copy.
+//! Old states that a member has kept (*set aside*) when a repair replaced its data with the leader's.
 //!
-//! Every file in it has the extension `.damaged`, so that no version can start a member from it.
-//! A self-repair moves the files to `set-aside/partial/` one by one, the `mark` last, and then gives
-//! that directory its number. Version 0.2.0 renamed the files in place. Those count as one state,
+//! A *self-repair* sets aside damaged files. An *outvoted* member, whose state differs from the quorum's,
+//! sets aside a copy of that state. Each state has a directory `member/set-aside/NUMBER/`. Only an operator
+//! deletes it, unless it was copied as a mere precaution, without proof that the leader lacks its writes.
+//!
+//! Every file of a state has the extension `.damaged`, so that no version can start a member from it. A
+//! self-repair moves the files to `set-aside/partial/` one by one, the file `mark` last, and then renames
+//! that directory to its number. Version 0.2.0 renamed the files in place. Such files count as one state,
 //! together with `partial/`, until the next self-repair moves them.
 
 use std::collections::BTreeMap;
@@ -52,7 +55,7 @@ impl SetAside {
         Some(Self::unnumbered(&paths)).filter(|state| !state.files.is_empty())
     }
 
-    /// The member's own files. During the first step of a self-repair, some of them have moved.
+    /// The member's current files, including those that an interrupted self-repair has already moved.
     pub(crate) fn own(paths: &Paths) -> Result<Self, DataDirError> {
         let mut files = BTreeMap::new();
         if is_interrupted(paths) {
@@ -152,7 +155,8 @@ fn partial(paths: &Paths) -> Paths {
 fn move_to_partial(paths: &Paths, file: File, from: &Path) -> Result<(), DataDirError> {
     let partial = partial(paths);
     let to = partial.of(file).with_added_extension(DAMAGED);
-    // An interrupted move to another file system leaves a complete copy. Anything else is kept.
+    // An identical file at `to` is left from an interrupted move between file systems, and may be replaced. A
+    // different one must be kept, so `partial/` first becomes a numbered state.
     if to.exists() && !super::error::at(from, is_copy(from, &to))? {
         close(paths)?;
     }

@@ -1,8 +1,8 @@
 //! Deletes large files on a thread of its own, with a pause after each.
 //!
-//! Deleting takes up to a second for each gigabyte. The bulk lane cannot wait that long, because it
-//! also prepares the space that the WAL is about to use. And on a file system that discards freed
-//! blocks, the WAL's fsync waits for as long as one deletion takes.
+//! Deleting takes up to a second for each gigabyte. The bulk lane (the thread that writes snapshots) cannot
+//! wait that long, because it also prepares the space that the WAL is about to use. And on a file system that
+//! discards freed blocks, the WAL's fsync waits for as long as one deletion takes.
 //!
 //! A file is never truncated, although that would free its space in smaller steps: a backup tool may
 //! have it open, and would read a short file without an error.
@@ -51,7 +51,7 @@ fn delete(
     let (pieces, removed) = (bytes / PIECE_BYTES, fs::remove_file(path));
     pending_bytes.fetch_sub(bytes, Ordering::Relaxed);
     removed?;
-    // The file system's work for several files must not add up in one fsync of the WAL.
+    // Pause, so that one fsync of the WAL never has to wait for several deletions.
     for _ in (0..pieces).take_while(|_| !is_urgent.load(Ordering::Relaxed)) {
         thread::sleep(PAUSE);
     }

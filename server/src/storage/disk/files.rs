@@ -1,4 +1,8 @@
 //! File operations in the data directory, with a cache of open handles.
+//!
+//! A file is created as `NAME.tmp`, and *published* by syncing it and renaming it to `NAME`. A *lane* is a
+//! thread that writes to disk. A *checkpoint* is a Raft snapshot. `File::Outvoted` is the copy of its state
+//! that a member saves when it has diverged from the quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, OpenOptions};
@@ -230,7 +234,8 @@ impl Files {
         if matches!(file, File::Outvoted(_)) {
             // The operator deletes this file, which frees no space while it is open.
             self.open.remove(&file);
-            // If that has happened already, the read-back fails and the copy begins again.
+            // The operator may have deleted it already. Its verification then fails, and the member copies it
+            // again.
             if named.as_ref().is_err_and(|error| error.kind() == ErrorKind::NotFound) {
                 return Ok(());
             }

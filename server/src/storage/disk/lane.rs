@@ -1,4 +1,5 @@
-//! The thread loops of the log lane and the bulk lane.
+//! The loops of the two writer threads. The *log lane* appends to the WAL. The *bulk lane* writes checkpoints
+//! (Raft snapshots), and prepares WAL segments by filling them with zeros.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -14,7 +15,7 @@ use super::{Completion, Completions, Paths, Tally, Work};
 
 /// Bytes that may be written before they are synced, in the bulk lane.
 const BULK_SYNC_BYTES: u64 = 1 << 20;
-/// How fast the bulk lane writes at most. The WAL's zeros do not count, because clients wait for them.
+/// The bulk lane's rate limit. Zero-filling a WAL segment is exempt, because client writes wait for it.
 const BULK_BYTES_PER_SECOND: u64 = 256 << 20;
 /// Writes are joined up to this size. Beyond it, the copy costs more than another system call.
 const JOINED_BYTES_MAX: usize = 256 << 10;

@@ -1,7 +1,7 @@
 //! Notices that a network file system has given this member's lock to another host.
 //!
-//! An NFS client loses its locks in a long partition, and only I/O on the locked file reports that
-//! (fcntl(2), "Lost locks"). So each disk lane writes to that file before it changes any other.
+//! An NFS client loses its locks in a long partition, and only I/O on the locked file reports that (fcntl(2),
+//! "Lost locks"). So each disk writer thread writes to that file before it changes any other.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -16,7 +16,7 @@ use crate::system::os;
 /// How long a successful check stays valid. An NFS lease lasts for ten seconds or more.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// See the module.
+/// Checks that the lock files on network file systems are still locked by this process.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LockCheck {
     files: Arc<[File]>,

@@ -1,9 +1,9 @@
 //! The disk threads: one for each of the two write lanes, and one for reads.
 //!
-//! The core submits batches of operations to each lane, with increasing tickets. The *log* lane writes and
-//! syncs the WAL. Batches that arrive during an fsync share the next one (group commit). The *bulk* lane is
-//! rate-limited, so that a checkpoint never starves the WAL. Reads have their own thread and never queue
-//! behind an fsync.
+//! The core submits batches of operations to each lane, with increasing tickets (sequence numbers). The *log*
+//! lane writes and syncs the WAL. Batches that arrive during an fsync share the next one (group commit). The
+//! *bulk* lane is rate-limited, so that a checkpoint never starves the WAL. Reads have their own thread and
+//! never queue behind an fsync.
 //!
 //! The invariant: a ticket is reported as durable only after a successful fsync of every file that it and
 //! earlier tickets wrote. A lane stops after a failed write or fsync, except for the bulk lane on a full
@@ -94,7 +94,7 @@ pub struct Disk {
     completions: Receiver<Completion>,
     tally: Tally,
     threads: Vec<JoinHandle<()>>,
-    /// What a self-repair had set aside when the member started.
+    /// The old files that repairs had kept in `member/set-aside` when the member started.
     damaged: Vec<PathBuf>,
 }
 

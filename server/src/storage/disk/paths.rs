@@ -4,8 +4,10 @@ use std::path::{Path, PathBuf};
 
 use quorra_core::disk::File;
 
-/// etcd bootstraps a new cluster where it finds no `*.wal` file, and refuses to start if it cannot
-/// parse the names of those that it finds. This file stands in a WAL directory without segments.
+/// A file that keeps etcd from starting on a WAL directory that has no segments yet.
+///
+/// etcd bootstraps a new cluster where it finds no `*.wal` file, but refuses to start if it cannot parse the
+/// names of those that it finds.
 pub(crate) const ETCD_GUARD: &str = "quorra-data-not-for-etcd.wal";
 
 /// The directories of one member.
@@ -44,7 +46,7 @@ impl Paths {
         self.member.join("wal")
     }
 
-    /// The path of a published file.
+    /// The final path of a file, which it has once it is no longer temporary.
     #[must_use]
     pub fn of(&self, file: File) -> PathBuf {
         let relative = PathBuf::from(file.to_string());

@@ -9,7 +9,7 @@ use quorra_core::disk::File;
 const EXPECTED: Duration = Duration::from_secs(1);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The slow fsyncs of one lane.
+/// The slow fsyncs of one disk thread.
 #[derive(Debug, Default)]
 pub(super) struct SlowSyncs {
     logged_at: Option<Instant>,

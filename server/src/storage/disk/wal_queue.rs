@@ -42,7 +42,7 @@ impl WalQueue {
         self.tell_lane(content);
     }
 
-    /// The newest ticket that has become durable since the last call.
+    /// The newest ticket (a batch's sequence number) that has become durable since the last call.
     pub(super) fn collect(&self) -> Option<Ticket> {
         self.content().durable.drain(..).next_back().map(|work| work.ticket)
     }

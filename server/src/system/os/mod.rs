@@ -1,7 +1,8 @@
 //! The system calls that only Linux has, and their substitutes on other Unix systems.
 //!
-//! Both sides have the same items. A build with the feature `portable` uses the portable side on Linux,
-//! so that it can be tested there. The public items are for `quorractl`, and are not a stable API.
+//! The modules `linux` and `portable` have the same items. A build with the feature `portable` uses the
+//! latter on Linux, so that it can be tested there. The public items are for `quorractl`, and are not a
+//! stable API.
 
 #[cfg(not(portable))]
 mod linux;

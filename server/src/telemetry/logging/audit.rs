@@ -1,7 +1,7 @@
 //! Writes the audit log on a thread of its own, so that a full or blocked file delays no request.
 //!
-//! What the queue has accepted is retried until it is written. Meanwhile the queue fills up, and the
-//! host drops and counts further records.
+//! A failed write is retried until it succeeds. Meanwhile the queue fills up, and the member drops and counts
+//! further records.
 
 use std::io::{self, Write};
 use std::os::fd::{AsFd, AsRawFd};

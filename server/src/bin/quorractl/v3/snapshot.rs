@@ -1,4 +1,5 @@
-//! `snapshot`: etcd's backups, with the flags and the words of etcdctl and etcdutl.
+//! `snapshot`: saves, inspects and restores etcd snapshot files, with the flags and messages of etcdctl and
+//! etcdutl.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -141,7 +142,7 @@ pub(super) fn run(path: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outc
     }
 }
 
-/// Takes a snapshot of the only endpoint. The file has its name only once it is whole, and on disk.
+/// Saves a snapshot of the only endpoint. The file appears at `path` only once it is complete and synced.
 fn save(path: &str, flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let client = Client::prepare(flags, out)?;
     if client.endpoints.len() != 1 {
@@ -176,7 +177,8 @@ fn save_stopped(path: &str, root: &Path, flags: &Flags<'_>, out: &mut dyn Write)
     Ok(())
 }
 
-/// Exports what is intact of a damaged data directory, or of a set-aside state.
+/// Exports what is intact of a damaged data directory, or of an old state that a repair has moved to
+/// `member/set-aside`.
 fn save_salvaged(path: &str, root: &Path, flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let notes = publish(path, out, |mut file| {
         salvage(root, wal_dir(flags), &mut file).map_err(|why| failed(ERROR, why))
@@ -188,7 +190,7 @@ fn wal_dir<'a>(flags: &'a Flags<'_>) -> Option<&'a Path> {
     flags.text("wal-dir").filter(|path| !path.is_empty()).map(Path::new)
 }
 
-/// Has a temporary file written, and gives it its name once it is complete.
+/// Lets `write` fill a temporary file, and renames that file to `path` once it is complete.
 fn publish<T>(
     path: &str,
     out: &mut dyn Write,
@@ -344,7 +346,8 @@ fn restored(path: &str, flags: &Flags<'_>) -> Outcome {
     Ok(())
 }
 
-/// The final rename would replace such a path, as `/dev/stdout`, instead of writing to it.
+/// Whether `path` is a device, a pipe or this command's stdout. The final rename would replace such a path
+/// instead of writing to it.
 fn is_stream(path: &str) -> bool {
     let Ok(target) = rustix::fs::stat(path) else { return false };
     let is_output = rustix::fs::fstat(io::stdout())

@@ -1,4 +1,4 @@
-//! `txn`: comparisons, and what to do in either case, read from the input line by line.
+//! `txn`: reads a transaction's comparisons, success requests and failure requests from stdin.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, Write};
@@ -43,7 +43,7 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
     style.print(&answer, out)
 }
 
-/// Reads the three parts.
+/// Reads the comparisons, the success requests and the failure requests.
 fn read(input: &mut dyn BufRead, prompts: bool, out: Out<'_>) -> Result<TxnRequest, Failure> {
     let mut prompt = |text: &str| match prompts {
         true => writeln!(out, "{text}").and_then(|()| out.flush()),

@@ -1,4 +1,4 @@
-//! `version`: of this program, and of the API that it speaks.
+//! `version`: prints the version of quorractl and of the etcd API that it uses.
 
 use std::io::Write;
 

@@ -256,7 +256,7 @@ impl Printable for WatchResponse {
     }
 
     fn protobuf(&self) -> Option<Vec<u8>> {
-        // As etcd's client, which has no watch ids.
+        // etcdctl prints no watch ID, because etcd's client does not expose it.
         Some(Self { watch_id: 0, ..self.clone() }.encode_to_vec())
     }
 }

@@ -1,9 +1,10 @@
-//! The process between `lock` and its command. It stops the command if quorractl is killed or frozen.
+//! The watchdog: a process that `quorractl lock` starts to run the user's command. It stops the command if
+//! quorractl is killed or frozen, and so no longer renews the lock's lease.
 //!
-//! After each renewal, quorractl writes to the watchdog's stdin until when the command may run. The
-//! watchdog stops the command at that time, or when that socket is closed. It answers with the command's
-//! PID: if the watchdog itself is killed or frozen, quorractl stops the command. If both are, the
-//! [`Sentinel`] does.
+//! The watchdog's stdin is a socket. After each lease renewal, quorractl writes a new deadline to it. The
+//! watchdog stops the command at the deadline, or when the socket is closed. It also sends back the command's
+//! PID, so that quorractl can stop the command if the watchdog is killed or frozen. If both fail, a third
+//! process, the [`Sentinel`], stops the command.
 
 use std::ffi::OsString;
 use std::io::{self, Read, Write};
@@ -29,7 +30,7 @@ use crate::go;
 
 /// The first argument of a watchdog.
 pub(crate) const ROLE: &str = "--internal-lock-watchdog";
-/// Not quorractl's name, so that `pkill quorractl` spares it.
+/// The watchdog's process name. It differs from quorractl's, so that `pkill quorractl` spares the watchdog.
 const NAME: &str = "lock-watchdog";
 /// A watchdog that has not stopped its command this long after the grace period counts as frozen.
 pub(super) const DELAY_MAX: Duration = Duration::from_millis(250);
@@ -50,7 +51,8 @@ pub(super) fn command(grace: Duration) -> io::Result<(Command, UnixStream)> {
     Ok((command, ours))
 }
 
-/// If quorractl was started through the dynamic loader, `/proc/self/exe` is the loader and needs this path.
+/// The path of quorractl, if it was started through the dynamic loader. `/proc/self/exe` is then the loader,
+/// which needs this path as its first argument.
 pub(super) fn loader_argument() -> Option<OsString> {
     let own = std::env::current_exe().ok()?;
     let is_loader = own.file_name()?.as_encoded_bytes().starts_with(b"ld-");
@@ -88,7 +90,7 @@ async fn time_left(socket: &mut UnixStream) -> Option<Duration> {
     Some(until.saturating_sub(clock()))
 }
 
-/// The watchdog's side. It gets the arguments after [`ROLE`], and ends as `lock` should.
+/// The watchdog's main function. `arguments` are those after [`ROLE`]. The outcome becomes that of `lock`.
 pub(crate) fn run(arguments: &[OsString]) -> Outcome {
     let misused = || Failure::usage(format!("only quorractl lock can use {ROLE}"));
     let [grace, path, arguments @ ..] = arguments else { return Err(misused()) };
@@ -109,14 +111,15 @@ pub(crate) fn run(arguments: &[OsString]) -> Outcome {
         let _caught = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);
         let sentinel = Sentinel::start()
             .map_err(|error| failed(ERROR, format!("{program} was not started: {error}")))?;
-        // The sentinel needs the other half of the delay.
+        // Take over after half of `DELAY_MAX`, which leaves the sentinel the other half to stop the command.
         let expect_renewal =
             |left: Duration| sentinel.take_over_after(left + grace + DELAY_MAX / 2);
         expect_renewal(left);
         let spared = Vec::from_iter(sentinel.pid());
         let child = Command::new(path).args(arguments).stdin(Stdio::null()).spawn();
         let mut child = child.map_err(|error| failed(ERROR, go::start_error(program, &error)))?;
-        // Only now, so that the command inherits what `nohup` ignores.
+        // Catch these only after the spawn. Otherwise the command would not inherit that `nohup` ignores
+        // them.
         let _caught = [SignalKind::hangup(), SignalKind::quit()].map(signal);
         // Ctrl-Z and signals to the process group reach the command, but no longer this process.
         if os::ADOPTS_ORPHANS {
@@ -151,7 +154,8 @@ pub(crate) fn run(arguments: &[OsString]) -> Outcome {
         let code = match status.code() {
             Some(0) => return Ok(()),
             Some(code) => u8::try_from(code).unwrap_or(ERROR),
-            // The command could not wait for its children, which may be cleaning up after the same signal.
+            // A signal killed the command, so it could not wait for its children. They may still be cleaning
+            // up after the same signal.
             None => {
                 let have_ended = tokio::select! {
                     ended = timeout(ORPHANS_TIME_MAX, job::ended(&spared)) => ended.is_ok(),

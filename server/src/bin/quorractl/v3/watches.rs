@@ -23,22 +23,22 @@ const ALL: i64 = -1;
 /// What is watched, and how far each watch has come.
 pub(super) struct Watches {
     client: Client,
-    /// None before the first watch, and when it broke.
+    /// The stream. `None` before the first watch, and after the stream has broken.
     call: Option<Call>,
     /// The index of the stream's endpoint.
     at: usize,
-    /// The watches that were confirmed on it.
+    /// The IDs of the watches that the server has confirmed on the current stream.
     created: BTreeSet<i64>,
-    /// The events of each watch's fragmented response on it, until the last fragment has arrived.
+    /// By watch ID, the events of a fragmented response whose last fragment has not arrived yet.
     fragments: BTreeMap<i64, Vec<Event>>,
-    /// By their ids; `start_revision` is the next that is wanted.
+    /// The requests, by watch ID. Each `start_revision` advances to where the watch would resume.
     watches: BTreeMap<i64, WatchCreateRequest>,
     last_id: i64,
     /// A progress request is waiting for a stream.
     curious: bool,
     /// Whether the watches fail when the cluster has no leader.
     needs_leader: bool,
-    /// The token was rejected, or may have ended with the last stream.
+    /// The auth token was rejected, or the stream broke and the token may no longer be valid.
     needs_login: bool,
     /// Whether a broken stream is replaced without telling the caller.
     resumes: bool,
@@ -151,7 +151,8 @@ impl Watches {
                     )));
                 }
                 Err(status) if is_final(&status) => return Err(CallError::Refused(status)),
-                // etcd 3.4 reports an unknown token as "permission denied", so do not wait for that.
+                // Log in again before resuming. A lost token cannot be recognized later, because etcd 3.4
+                // reports it as "permission denied".
                 ended => {
                     self.client.pass_over(self.at);
                     // One member without a leader does not mean that the cluster has none.
@@ -165,7 +166,7 @@ impl Watches {
                     self.needs_login = user.is_some_and(|(_, password)| !password.is_empty());
                 }
             }
-            // A stream keeps the token with which it began, so a login also needs a new one.
+            // A stream keeps the auth token with which it began, so a new login needs a new stream.
             self.call = None;
             sleep(PAUSE).await;
         }
@@ -199,7 +200,7 @@ impl Watches {
             match event.map(|pair| pair.mod_revision) {
                 Some(revision) => watch.start_revision = revision + 1,
                 None if told.created && watch.start_revision != 0 => {}
-                // After a progress notification, a compaction below it cannot cancel a resumed watch.
+                // Resume after the reported revision, so that a compaction below it cannot cancel the watch.
                 None => watch.start_revision = watch.start_revision.max(revision + 1),
             }
         }

@@ -121,7 +121,7 @@ impl Source for AwsSource {
     }
 
     fn issuer(&self, transport: &Transport) -> Result<Issuer<AwsCredential>, String> {
-        // The library offers its issuers only as part of a store.
+        // `object_store` exposes its credential providers only through a store, so build a dummy store.
         let builder = AmazonS3Builder::new().with_bucket_name("unused");
         let builder = match self.clone() {
             Self::Keys { key_id, secret_key, token } => {
@@ -134,8 +134,8 @@ impl Source for AwsSource {
                 .with_config(Key::WebIdentityTokenFile, token_file)
                 .with_config(Key::RoleArn, role)
                 .with_config(Key::RoleSessionName, session),
-            // The transport supplies the origin and the token. The library's own support for Pod
-            // Identity panics if the token file ends with a newline.
+            // The transport supplies the origin and the token. The support of `object_store` for Pod Identity
+            // panics if the token file ends with a newline.
             Self::Container { url, token } => {
                 let token = token.map(|it| it.parse()).transpose();
                 let token =

@@ -74,8 +74,8 @@ impl Profile {
     }
 }
 
-/// The keys of a section. One that is indented below `SERVICE =` is `SERVICE.KEY`. Those of `s3` also
-/// count as the section's own.
+/// The keys of the section `name`. A key indented below `SERVICE =` is returned as `SERVICE.KEY`. Keys below
+/// `s3 =` are also returned without that prefix.
 fn parse(text: &str, name: &str) -> BTreeMap<String, String> {
     let (mut profile, mut is_wanted) = (BTreeMap::new(), false);
     let mut service: Option<(usize, String)> = None;

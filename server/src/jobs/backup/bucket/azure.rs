@@ -30,7 +30,8 @@ fn setting(variables: &[&str], field: &str) -> Option<String> {
     })
 }
 
-/// The storage account and its URL. They may be missing, because they come with the credentials.
+/// The storage account and its URL. `None` if no account is set. That must not prevent a start, because the
+/// account is configured together with the credentials, which are checked only on use.
 pub(super) fn endpoint() -> Result<Option<(String, Url)>, String> {
     let names = ["AZURE_STORAGE_ACCOUNT", "AZURE_STORAGE_ACCOUNT_NAME"];
     let endpoint_names = ["AZURE_STORAGE_SERVICE_ENDPOINT", "AZURE_STORAGE_ENDPOINT"];
@@ -84,7 +85,8 @@ impl Store for Container {
         &self.blobs
     }
 
-    /// The library deletes only in batches, and drops the error code of a denied deletion.
+    /// Sends the request directly: `object_store` deletes only in batches, and drops the error code of a
+    /// denied deletion.
     async fn delete(&self, path: &Path) -> object_store::Result<()> {
         let mut url = self.url.clone();
         url.path_segments_mut().expect("an HTTP URL has a path").extend(path.parts());
@@ -153,7 +155,7 @@ impl Source for AzureSource {
     }
 
     fn metadata_service() -> Result<Self, String> {
-        // The library reads this one itself.
+        // `object_store` reads this variable itself, and panics on a malformed header.
         if std::env::var("IDENTITY_HEADER").is_ok_and(|it| !is_sendable(&it)) {
             return Err("IDENTITY_HEADER must be printable ASCII".into());
         }

@@ -14,10 +14,11 @@ use crate::jobs::backup::Access;
 
 pub(super) type Issuer<C> = Arc<dyn CredentialProvider<Credential = C>>;
 
-/// Where credentials come from. An issuer, with its cached token, is kept while this stays equal.
+/// Where credentials come from. The `Issuer` built from a source, with its cached token, is reused until the
+/// source changes.
 pub(super) trait Source: PartialEq + Sized + Send + Sync + 'static {
     type Credential: Send + Sync;
-    /// Says which variables to set.
+    /// The error message if no credentials are found. It names the variables to set.
     const MISSING: &str;
 
     /// The source that variables or files name. It is never a metadata service.
@@ -68,7 +69,8 @@ impl<S: Source> CredentialProvider for Credentials<S> {
         let denied = |text| Failure { kind: ErrorKind::PermissionDenied, text };
         let issued = self.issuer().await.map_err(denied)?.get_credential().await;
         let credential = issued.map_err(|error| {
-            // The library's own error may quote the response.
+            // The error text of `object_store` is not used, because it may quote a response that holds
+            // secrets.
             let unknown = Failure::other("the credential service's response is not understood");
             let Failure { kind, text } = Failure::within(&error).unwrap_or(&unknown);
             Failure { kind: *kind, text: format!("cannot obtain credentials: {text}") }

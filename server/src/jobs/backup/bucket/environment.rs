@@ -2,7 +2,7 @@
 
 use reqwest::Url;
 
-/// The longest value that is put into a URL. With escapes, it stays below the 64 KiB that fit.
+/// The longest value that is put into a URL. Percent-encoded, it stays below the URL limit of 64 KiB.
 pub(super) const VALUE_BYTES_MAX: usize = 16 << 10;
 
 /// The first of these variables that is set and not empty.

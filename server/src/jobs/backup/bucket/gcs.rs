@@ -61,7 +61,7 @@ impl Source for GoogleSource {
     }
 
     fn metadata_service() -> Result<Self, String> {
-        // The library reads these too.
+        // `object_store` reads these variables too, so validate all of them.
         let names = ["GCE_METADATA_HOST", "GCE_METADATA_ROOT", "GCE_METADATA_IP"];
         for name in names {
             if std::env::var(name).is_ok_and(|host| host.parse::<http::uri::Authority>().is_err()) {
@@ -84,7 +84,7 @@ impl Source for GoogleSource {
                 builder.with_http_connector(transport.for_metadata_service(url)?)
             }
         };
-        // The library's error may quote the file.
+        // Drop the error of `object_store`, because it may quote the key file.
         let store = builder.build().map_err(|_| {
             format!("{FILE_VARIABLE} must name a JSON key of the type service_account or authorized_user")
         })?;

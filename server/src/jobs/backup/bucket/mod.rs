@@ -78,7 +78,8 @@ pub(super) struct Bucket {
     name: String,
     prefix: String,
     access: Access,
-    /// Object Lock needs a checksum header, and some S3-compatible servers reject it.
+    /// Whether S3 uploads carry a checksum header. Object Lock needs one, and some S3-compatible servers
+    /// reject it, so this flips when an upload fails as unsupported.
     prefers_checksums: Cell<bool>,
     client: RefCell<Option<Arc<Client>>>,
 }
@@ -174,7 +175,7 @@ impl Storage for Bucket {
     }
 
     fn delete(&self, name: &str) -> io::Result<()> {
-        // A bucket may refuse many deletions. That is no reason for a new client.
+        // The inner `Ok` keeps the client after a failed deletion, because a bucket may refuse many in a row.
         match self.with_client(|client| Ok(client.wait(client.store.delete(&self.path(name)?))))? {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             result => result,

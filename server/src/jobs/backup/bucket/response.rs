@@ -27,7 +27,7 @@ impl Failure {
         Self { kind: ErrorKind::Other, text: text.into() }
     }
 
-    /// The failure that caused an error of the library.
+    /// Finds a `Failure` among the causes of an `object_store` error.
     pub(super) fn within<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a Self> {
         error.downcast_ref().or_else(|| Self::within(error.source()?))
     }
@@ -110,7 +110,7 @@ pub(super) fn of_service(request: &HttpRequest, response: Response) -> Result<Re
         let codes = [element(&body, "Code"), json["error"].as_str(), entra.as_deref()];
         return Err(Failure { kind: kind_of(status), text: describe(status, &codes) });
     }
-    // The library puts these two responses of EC2 into a header and a URL without checking them.
+    // `object_store` puts EC2's session token into a header, and its role name into a URL, unchecked.
     if ["/api/token", "/security-credentials/"].iter().any(|it| request.uri().path().ends_with(it))
     {
         let is_plain = |it: char| it.is_ascii_alphanumeric() || "+=,.@_-/".contains(it);

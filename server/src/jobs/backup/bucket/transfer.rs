@@ -52,7 +52,7 @@ impl Read for Download {
         if self.part.is_empty() && self.offset < self.object.size {
             let range = self.offset..self.object.size.min(self.offset + RANGE_BYTES);
             let (object, part) = get(&self.client, &self.object.location, Some(range))?;
-            // Parts of two versions would look like a damaged piece.
+            // Mixing ranges from two versions of the object would make the backup file look damaged.
             if (&object.e_tag, object.size) != (&self.object.e_tag, self.object.size) {
                 return Err(io::Error::other("the object was replaced while it was being read"));
             }
@@ -63,7 +63,7 @@ impl Read for Download {
     }
 }
 
-/// It becomes a multipart upload when its first part is full.
+/// An object that is being written. It becomes a multipart upload once it outgrows one part.
 pub(super) struct Upload<'a> {
     client: &'a Client,
     path: Path,

@@ -33,12 +33,13 @@ const PART_PAUSES: [Duration; 5] = [
     Duration::from_secs(4),
     Duration::from_secs(8),
 ];
-/// A signature is valid for 15 minutes.
+/// Replaces `RETRY_TIME` in the middle of a transfer. Retries reuse the request's signature, which is valid
+/// for 15 minutes.
 const PART_RETRY_TIME: Duration = Duration::from_secs(600);
 const CONNECT_TIME: Duration = Duration::from_secs(5);
 /// How long a server may send nothing, beyond the time for the upload at [`UPLOAD_RATE_MIN`].
 const SILENCE_TIME: Duration = Duration::from_secs(20);
-/// The same while it assembles the parts of an upload, which can take several minutes.
+/// Replaces `SILENCE_TIME` while the server assembles a multipart upload, which can take several minutes.
 const COMPLETION_TIME: Duration = Duration::from_secs(600);
 /// In bytes per second.
 const UPLOAD_RATE_MIN: u64 = 64 << 10;
@@ -51,8 +52,8 @@ const RESPONSE_BYTES_MAX: usize = 16 << 20;
 pub(super) struct Transport {
     client: reqwest::Client,
     tls: ClientConfig,
-    /// If set, this client is for a credential service, and sends every request to this origin.
-    /// So no fallback in the library can reach another host.
+    /// If set, this client is for a credential service, and sends every request to this origin. So no
+    /// fallback in `object_store` can reach another host.
     origin: Option<String>,
     authorization: Option<HeaderValue>,
 }
@@ -75,7 +76,8 @@ impl Transport {
         Self { origin: Some(url.origin().ascii_serialization()), ..self.clone() }
     }
 
-    /// A client for a metadata service. It uses no proxy, which would get its own host's credentials.
+    /// A client for a metadata service. It bypasses HTTP proxies, which would fetch the credentials of the
+    /// proxy's host.
     pub(super) fn for_metadata_service(&self, url: &Url) -> Result<Self, String> {
         let client = builder(&self.tls).no_proxy().build().map_err(cause)?;
         Ok(Self { client, ..self.for_token_service(url) })
@@ -136,7 +138,7 @@ impl Transport {
             }
             response.body_mut().extend_from_slice(&chunk);
         }
-        // The library needs the length, also of a chunked response.
+        // `object_store` needs `Content-Length`, which a chunked response lacks.
         let length = response.body().len();
         response.headers_mut().insert(CONTENT_LENGTH, length.into());
         Ok(response)
@@ -205,7 +207,7 @@ fn roots(ca_bundle: Option<&str>) -> Result<RootCertStore, String> {
 #[async_trait]
 impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        // The library does not retry errors of this kind.
+        // `send` has already retried. The kind `Unknown` keeps `object_store` from retrying again.
         self.send(&request).await.map_err(|failure| HttpError::new(HttpErrorKind::Unknown, failure))
     }
 }

@@ -36,13 +36,13 @@ impl Acl {
         self.access.is_some()
     }
 
-    /// Those for a new entry of this directory: its default ACL, or else its own.
+    /// The ACLs for a new entry of this directory: the directory's default ACL, or else its access ACL.
     #[must_use]
     pub fn inherited(&self) -> Self {
         Self { access: self.default.clone().or_else(|| self.access.clone()), ..self.clone() }
     }
 
-    /// Replaces those of `file`, including any that it has inherited. This can change its mode.
+    /// Replaces the ACLs and label of `file`, including inherited ones. This can change the file's mode.
     pub fn apply(&self, file: &File) -> io::Result<()> {
         let set = |name, value: &Option<Vec<u8>>| match value {
             Some(value) => fsetxattr(file, name, value, XattrFlags::empty()),

@@ -92,7 +92,7 @@ struct GroupLimits {
 }
 
 impl GroupLimits {
-    /// Those of this process.
+    /// The limits of this process's cgroup.
     fn own() -> Self {
         let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
         Self::read(&groups, Path::new("/sys/fs/cgroup"))

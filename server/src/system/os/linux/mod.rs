@@ -1,4 +1,4 @@
-//! The Linux side.
+//! The Linux implementation of the OS-specific calls. `portable` has the same items for other systems.
 
 mod acl;
 mod memory;
@@ -103,7 +103,8 @@ pub(crate) fn send(socket: &impl AsFd, bytes: &[u8]) -> io::Result<usize> {
     Ok(rustix::net::send(socket, bytes, SendFlags::NOSIGNAL)?)
 }
 
-/// Returns a bound socket if it can stay open while a listener with `SO_REUSEADDR` uses its port.
+/// Keeps a bound socket open to reserve its port. On Linux, a listener with `SO_REUSEADDR` can still bind
+/// that port.
 pub(crate) fn keep_bound(socket: Socket) -> Option<Socket> {
     Some(socket)
 }
@@ -112,7 +113,7 @@ pub(crate) fn abstract_address(name: &[u8]) -> io::Result<SocketAddr> {
     SocketAddr::from_abstract_name(name)
 }
 
-/// Ends a poll at a time that stays set from one poll to the next.
+/// A timer that wakes a poll. Unlike a poll timeout, it stays armed from one poll to the next.
 pub(crate) struct PollTimer(OwnedFd, Token);
 
 impl PollTimer {

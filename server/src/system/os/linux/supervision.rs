@@ -14,7 +14,8 @@ use rustix::process::{self, Pid, Resource, Rlimit, Signal, getpid};
 
 use crate::system::os::Process;
 
-/// Whether [`adopt_orphans`] works. If not, a job needs its own process group and [`adopt_group`].
+/// Whether [`adopt_orphans`] works. If not, a supervised command needs its own process group and
+/// [`adopt_group`].
 pub const ADOPTS_ORPHANS: bool = true;
 const OWN_BINARY: &str = "/proc/self/exe";
 
@@ -77,7 +78,8 @@ pub fn open_own_binary() -> io::Result<OwnedFd> {
     Ok(open(OWN_BINARY, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?)
 }
 
-/// Sets the soft `RLIMIT_LOCKS`, which has no effect, but which children inherit.
+/// Sets the soft `RLIMIT_LOCKS`. Linux ignores this limit, but children inherit it, so it can tag a process
+/// tree.
 pub fn set_lock_limit(value: u64) -> io::Result<()> {
     let limit = Rlimit { current: Some(value), ..process::getrlimit(Resource::Locks) };
     Ok(process::setrlimit(Resource::Locks, limit)?)

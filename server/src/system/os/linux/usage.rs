@@ -13,7 +13,7 @@ pub(super) fn page_bytes() -> u64 {
     rustix::param::page_size() as u64
 }
 
-/// What cannot be read is zero.
+/// Measures this process. A value that cannot be read is zero.
 pub(crate) fn usage() -> Measured {
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let memory = fs::read_to_string("/proc/self/statm").unwrap_or_default();

@@ -1,4 +1,4 @@
-//! ACLs differ between the other systems, and are not read.
+//! A stub for systems other than Linux. Their ACL interfaces differ, so ACLs are neither read nor copied.
 
 use std::fs::File;
 use std::io;

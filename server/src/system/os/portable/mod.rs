@@ -1,4 +1,4 @@
-//! The side for other Unix systems. The Linux side describes each item.
+//! The OS-specific calls for Unix systems other than Linux. The module `linux` documents each item.
 //!
 //! Hints do nothing. A call fails as unsupported only where its caller has a fallback or reports it.
 
@@ -56,7 +56,7 @@ pub(crate) fn allocate(_: &File, _offset: u64, _length: u64) -> io::Result<()> {
     Err(ErrorKind::Unsupported.into())
 }
 
-/// It lies in `$TMPDIR`, and only its owner can read it.
+/// A temporary file in `$TMPDIR` that only its owner can read.
 pub(crate) struct ScratchFile(NamedTempFile);
 
 impl ScratchFile {
@@ -73,22 +73,24 @@ impl ScratchFile {
     }
 }
 
-/// The send buffer also holds the bytes in flight, and some systems double its size.
+/// Approximates a limit on unsent bytes with the size of the send buffer, which also holds the bytes in
+/// flight. The size is halved, because some systems double it.
 pub(crate) fn limit_unsent(socket: &impl AsFd, bytes: u32) -> io::Result<()> {
     SockRef::from(socket).set_send_buffer_size(bytes as usize / 2)
 }
 
-/// The system's own retransmission timeout applies.
+/// Does nothing, so the system's own retransmission timeout applies.
 pub(crate) fn limit_unacknowledged(_: &impl AsFd, _milliseconds: u32) -> io::Result<()> {
     Ok(())
 }
 
-/// Rust programs ignore SIGPIPE by default.
+/// Sends without `MSG_NOSIGNAL`, which is safe because Rust programs ignore SIGPIPE by default.
 pub(crate) fn send(socket: &impl AsFd, bytes: &[u8]) -> io::Result<usize> {
     SockRef::from(socket).send(bytes)
 }
 
-/// With BSD sockets, `SO_REUSEADDR` does not allow a second bind to the same address.
+/// Closes the socket instead of reserving its port: with BSD sockets, `SO_REUSEADDR` would not let a listener
+/// bind the same address.
 pub(crate) fn keep_bound(_: Socket) -> Option<Socket> {
     None
 }
@@ -123,7 +125,7 @@ pub(crate) fn open_files_max(limit: Rlimit) -> Option<u64> {
     limit.current.map(|current| current.max(limit.maximum.unwrap_or(OPEN_MAX)))
 }
 
-/// `setpriority` would affect the whole process.
+/// Does nothing, because `setpriority` would affect the whole process.
 pub(crate) fn lower_thread_priority(_niceness: i32) {}
 
 pub(crate) fn host_name() -> String {

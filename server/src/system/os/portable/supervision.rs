@@ -1,4 +1,5 @@
-//! Finds and ends child processes. An orphan is found only if it has stayed in its job's process group.
+//! Finds and ends child processes. An orphan is found only if it has stayed in the supervised command's
+//! process group.
 
 use std::io::{self, ErrorKind};
 use std::os::fd::OwnedFd;
@@ -13,14 +14,14 @@ use sysinfo::{ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, System};
 
 use crate::system::os::Process;
 
-/// A job needs its own process group and [`adopt_group`].
+/// Orphans cannot be adopted here, so a supervised command needs its own process group and [`adopt_group`].
 pub const ADOPTS_ORPHANS: bool = false;
 /// Sends signal `$3` to process `$2` once process `$1` is gone.
 const PARENT_WATCH: &str = r#"while kill -0 "$2"; do
   kill -0 "$1" || { kill "-$3" "$2"; exit; }; sleep 1
 done &"#;
 
-/// Zero for none.
+/// The process group that was passed to `adopt_group`, or zero.
 static ADOPTED_GROUP: AtomicI32 = AtomicI32::new(0);
 
 /// All processes. None if the system does not list them.
@@ -58,7 +59,8 @@ pub fn ignores_signal(_: Signal) -> bool {
     false
 }
 
-/// A background shell polls for the parent, because no thread survives `exec`.
+/// Makes this process get `signal` when its parent dies. A background shell polls for that, because no thread
+/// survives `exec`.
 pub(crate) fn signal_on_parent_death(signal: Signal) -> io::Result<()> {
     let numbers = [parent_id(), std::process::id(), signal.as_raw().cast_unsigned()];
     let mut shell = Command::new("/bin/sh");
@@ -78,7 +80,7 @@ pub fn adopt_group(group: Option<Pid>) {
 /// Does nothing.
 pub fn set_process_name(_name: &str) {}
 
-/// After an upgrade, this is the new binary.
+/// The path of the running binary. After an upgrade, it leads to the new binary.
 pub fn own_binary_path() -> Option<PathBuf> {
     std::env::current_exe().ok().filter(|path| path.exists())
 }
