@@ -2,6 +2,10 @@
 //!
 //! The tables of RPCs, fields and errors are the API's own, so a new one counts as a gap until a
 //! simulated client uses it. `tests/unreached.txt` lists the accepted gaps, each with its reason.
+//!
+//! A rule is a property that the simulator checks. It is "judged" when it is checked, and "excused" when the
+//! check is waived. A world is a kind of simulation: the core world runs bare replicas, and the fleet runs
+//! whole servers.
 
 mod rules;
 
@@ -79,9 +83,9 @@ rare! {
     RepairInterrupted,
     /// A damaged member refuses to start.
     RepairRefused,
-    /// Retention deletes a piece of a backup.
+    /// The retention policy deletes a file from the backup target.
     BackupPruned,
-    /// A leader cannot continue a backup, and starts another series.
+    /// A leader cannot continue a backup without a gap, and starts a new series with a full backup.
     BackupSeriesRestarted,
     /// A store reaches its quota, and an operator frees space.
     QuotaFreed,
@@ -120,9 +124,9 @@ pub(crate) enum Hazard {
     /// It writes to a disk that has no free space.
     FullDisk,
     FailedSync,
-    /// It misses a turn.
+    /// The member is paused when its event loop is due to run.
     Pause,
-    /// It uploads a piece of a backup.
+    /// The member uploads a backup file.
     Backup,
 }
 
@@ -130,7 +134,7 @@ impl Hazard {
     const ALL: [Self; 4] = [Self::FullDisk, Self::FailedSync, Self::Pause, Self::Backup];
 }
 
-/// One row of a table.
+/// One thing that runs should reach, and one row of the coverage report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Item {
     /// An RPC, by its gRPC path.
@@ -178,7 +182,7 @@ pub struct Coverage {
     met: BTreeMap<(Activity, Hazard), u64>,
     /// The steps and refusals of the start procedure.
     starts: BTreeMap<String, u64>,
-    /// A message and two of its fields, which a successful request has had together.
+    /// In how many runs a successful request set two fields together, by message name and field names.
     options: BTreeMap<[&'static str; 3], u64>,
     /// How often each rule was judged and excused, in all runs together.
     rules: BTreeMap<String, [u64; 2]>,
@@ -197,7 +201,7 @@ impl Coverage {
         self.starts.insert(step_or_refusal, 1);
     }
 
-    /// This request has succeeded, and its response was compared with the model.
+    /// Records the pairs of fields that are set in a request that succeeded and was compared with the model.
     pub(crate) fn success(&mut self, request: &dyn Declared) {
         let (descriptor, mut sent) = (request.descriptor(), Self::default());
         sent.fields(descriptor, &request.protobuf());
@@ -249,7 +253,7 @@ impl Coverage {
 
     /// A gRPC call has failed with this text.
     pub(crate) fn error(&mut self, text: &str) {
-        // One text can be the start of another.
+        // One known text can be a prefix of another. The last match in sort order is the longest.
         if let Some(known) = ERRORS.iter().rfind(|known| text.starts_with(**known)) {
             self.reach(Item::Error(known));
         }
@@ -382,7 +386,8 @@ fn add_fields(descriptor: &'static Descriptor, items: &mut BTreeSet<Item>) {
         match field.kind {
             FieldKind::Message(inner) if is_new => add_fields(inner(), items),
             FieldKind::Enum(Enumeration { name, values, .. }) => {
-                // Protobuf sends a zero only in a list.
+                // Protobuf omits an enum value of zero unless the field is repeated, so it cannot be seen
+                // elsewhere.
                 let sent = values.iter().filter(|(_, number)| *number != 0 || field.is_repeated);
                 items.extend(sent.map(|(value, _)| Item::Field(name, value)));
             }

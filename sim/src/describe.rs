@@ -1,4 +1,4 @@
-//! Requests, responses and times in a few plain words, for verdicts and the brief trace.
+//! Requests, responses and times in a few plain words, for failure reports and the output of `--brief`.
 
 use std::fmt::{self, Debug};
 

@@ -11,9 +11,13 @@
 //! power cut. The driver syncs a directory after every rename and removal, and before listing it, so only
 //! one entry at a time is in doubt.
 //!
-//! The two lanes work like the real ones: the log lane groups all batches that arrived during its last
-//! sync, and the bulk lane takes one batch at a time. A batch takes effect when it finishes. An earlier
-//! crash leaves a prefix of its operations, the last of which may be incomplete.
+//! A checkpoint is a Raft snapshot on disk. In a self-repair, a member sets its damaged files aside (moves
+//! them to a separate directory) and fetches the data from its peers.
+//!
+//! Each batch of operations is identified by a ticket, and waits in one of two queues ("lanes"). They work
+//! like the real ones: the log (WAL) lane groups all batches that arrived during its last sync, and the bulk
+//! lane takes one batch at a time. A batch takes effect when it finishes. An earlier crash leaves a prefix of
+//! its operations, the last of which may be incomplete.
 //!
 //! # Invariants
 //! - `Durable` is reported only when every operation that it covers is on the platter.
@@ -151,9 +155,9 @@ pub struct Disk {
     pub(crate) is_backed_up: bool,
     pub(crate) space: space::Space,
     files: BTreeMap<File, Slot>,
-    /// The small files of the start procedure, which only the fleet has.
+    /// The small files that control startup. Only simulations of whole servers use them.
     pub(crate) record_files: BTreeMap<RecordFile, Bytes>,
-    /// The directory that `--join-history` has just moved aside.
+    /// The old data directory, if a start with `--join-history` has just replaced it with an empty one.
     pub(crate) moved_aside: Option<Box<Self>>,
     /// A fault, and the number of further writes after which it strikes.
     pub(crate) planned_fault: Option<(usize, WriteFault)>,
@@ -491,7 +495,7 @@ impl Disk {
         found
     }
 
-    /// The most bytes that any start has found.
+    /// The largest total size of the files that any start has found on this disk.
     #[must_use]
     pub fn most_found(&self) -> u64 {
         self.most_found

@@ -6,18 +6,19 @@ use crate::chance::Chance;
 use crate::faults::{Fault, Swarm};
 use crate::options::World::{self, Api, Host, Import, Memory, Operator, Requests};
 
-/// If a seed has drawn these, they also strike soon after an activity begins.
+/// Faults that, if the seed enables them, are also injected soon after a long operation begins, such as an
+/// import or a restore.
 pub(crate) const AIMED: [Fault; 3] = [Fault::FullDisk, Fault::FailedSync, Fault::Pause];
 
 #[derive(Debug)]
 enum Excluded {
     Faults(&'static [Fault]),
     FaultsOtherThan(Fault),
-    /// The checks that keep a copy of the log.
+    /// The consensus checks, which keep a copy of the Raft log.
     Histories,
     /// Continuous backup.
     Backups,
-    /// The checks of `doctor`'s verdict.
+    /// The checks of the health that `quorractl doctor` reports.
     Doctor,
     /// The members' checks of their own invariants.
     Invariants,

@@ -3,6 +3,8 @@
 //! This is swarm testing: each seed takes its own subset of faults at its own rates, because a world with
 //! every fault at once rarely makes enough progress to reach rare states. Some seeds draw no fault at all,
 //! and their clusters must stay stable.
+//!
+//! A world is the simulated environment of one seed. A checkpoint is a Raft snapshot on disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,7 +24,7 @@ pub enum Fault {
     SlowLink,
     /// Connections are reset.
     Reset,
-    /// A process is killed between any two effects, and started again later.
+    /// A process is killed between two of its outputs (messages, disk writes), and started again later.
     Kill,
     /// One or all machines lose power, and start again later.
     PowerCut,
@@ -71,14 +73,15 @@ pub enum Fault {
     /// The next member that votes, switches its WAL segment or changes a file crashes right then.
     BadMoment,
 
-    // The rest is counted but not drawn: it comes with the faults above, or at the end of a run.
+    // A seed cannot choose the following kinds, which exist for the statistics. They result from the faults
+    // above, or are injected at the end of a run.
     /// A power cut keeps some sectors of what was not synced, and loses others.
     TornWrite,
     /// A write that the disk has confirmed never arrived.
     LostWrite,
     /// A write that the disk has confirmed went to another place.
     MisdirectedWrite,
-    /// A bit on the platter has flipped.
+    /// A bit of durable data has flipped.
     FlippedBit,
     /// The log's files are deleted.
     DeletedLog,
@@ -141,7 +144,7 @@ pub enum Part {
     LargeValues,
     /// Lost, repeated and reordered messages, and clocks that drift.
     Weather,
-    /// The staged scenes after the faults.
+    /// The scripted tests that follow the phase of random faults.
     Scenes,
 }
 
@@ -209,7 +212,7 @@ pub struct Knobs {
     pub snapshot_part_bytes: usize,
     /// How many past events are retained for v2 watches.
     pub v2_history_events: usize,
-    /// Keys in one slice of long work.
+    /// How many keys a long operation handles before it lets other work run.
     pub slice_keys: usize,
     /// Append messages in flight.
     pub inflight_messages_max: usize,
@@ -300,7 +303,7 @@ pub struct Swarm {
     /// How many values in 1,000 are near the request limit. If nonzero, some v2 paths are also deeply
     /// nested.
     pub large_values: u64,
-    /// What the world has, if its seed draws it.
+    /// The optional parts that are allowed. The seed still decides whether each is used.
     pub parts: BTreeSet<Part>,
 }
 
@@ -331,7 +334,8 @@ impl Swarm {
         let is_narrow = calm && takes_large_values && aside.per_mille(700);
         // Favor two voters: when one of them is removed, every message between them matters.
         let voters = if moves_members && aside.per_mille(300) { 2 } else { voters };
-        // The next leader may then still have entries that the previous leader has discarded.
+        // With unequal retention, the next leader may still have entries that the previous leader has
+        // discarded.
         if aside.per_mille(300) {
             knobs.entries_kept[1] = 1_000;
         }
@@ -350,7 +354,8 @@ impl Swarm {
                 faults.insert(fault, aside.time(ms(150), ms(2_000)));
             }
         }
-        // At format level 1 a compaction does not free the values that its revision has deleted.
+        // No quota with old versions: at format level 1, a compaction does not free the values that were
+        // deleted at the compaction's own revision.
         if aside.per_mille(200) && !faults.contains_key(&Fault::Upgrade) {
             knobs.quota_bytes = Some(aside.pick(&[70_000, 200_000]));
         }
@@ -408,7 +413,7 @@ impl Swarm {
         (self.disk_latency, self.clock_speed) = ((ms(0), ms(2)), (1_000, 1_000));
     }
 
-    /// Makes it a small cluster in which an operator has much to do, and this fault strikes as well.
+    /// Configures a small cluster with membership changes, in which `fault` also strikes often.
     pub(crate) fn keep_operator_busy(&mut self, fault: Fault) {
         (self.voters, self.spares, self.trouble) = (3, 3, ms(9_000));
         (self.think_max, self.clients) = (ms(100), self.clients.min(2));
@@ -443,7 +448,7 @@ impl Swarm {
         }
     }
 
-    /// Whether it is calm, and nothing is slow: then no call has a reason to time out.
+    /// Whether `is_calm` holds and neither bandwidth nor disks are slow, so that no call should time out.
     #[must_use]
     pub fn is_fast(&self) -> bool {
         self.is_calm() && self.weather.bytes_per_second.is_none() && self.disk_latency.1 <= ms(2)

@@ -6,7 +6,7 @@ use quorra_core::store::v3::{Range, Write};
 
 use crate::chance::Chance;
 
-/// How many worlds of 1,000 have historians.
+/// How many seeds in 1,000 have these clients.
 const WORLDS: u64 = 300;
 /// Most of their requests go back at most this many revisions.
 const RECENT: i64 = 30;

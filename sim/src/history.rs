@@ -36,7 +36,7 @@ pub fn is_definite(failure: Failure) -> bool {
 pub struct Operation {
     /// Its number among all calls of the run, as the trace names it.
     pub call: usize,
-    /// The seat of the member that got the request.
+    /// The index of the machine that got the request.
     pub seat: usize,
     /// When it was sent, in virtual nanoseconds.
     pub started: u64,
@@ -75,7 +75,8 @@ impl History {
         Self { gated: true, ..Self::default() }
     }
 
-    /// The number of a new call. Calls that are judged elsewhere take one too.
+    /// Allocates the number of a new call. Calls that are not recorded in this history get their numbers here
+    /// too.
     pub fn next_call(&mut self) -> usize {
         self.calls += 1;
         self.calls

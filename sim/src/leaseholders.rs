@@ -1,7 +1,7 @@
 //! The lease workload: clients that grant leases, keep them alive for a while, and attach keys to them.
 //!
-//! Only some worlds use leases. A few lease IDs are reused constantly, so that a new lease may get the ID
-//! of one that is just expiring.
+//! Only some seeds use leases. A few lease IDs are reused constantly, so that a new lease may get the ID of
+//! one that is just expiring.
 
 use quorra_core::replica::Request;
 use quorra_core::store::command::Body;
@@ -9,7 +9,7 @@ use quorra_core::store::v3::{LeaseId, Put, Write};
 
 use crate::chance::Chance;
 
-/// How many worlds of 1,000 have leases.
+/// How many seeds in 1,000 use leases.
 const WORLDS: u64 = 300;
 const NAMES: u64 = 5;
 

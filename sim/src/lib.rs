@@ -1,11 +1,11 @@
 //! The deterministic simulator: it runs whole clusters through partitions, crashes and power cuts. Each
 //! seed defines one simulated environment, called a world.
 //!
-//! A member is a function of its inputs, so a run that derives every input from one seed can be replayed
-//! step by step on any machine. The [`core_world`] drives replicas with messages, for speed, and the backup
-//! world does so for several clusters on one target. Everything else is a workload on the `fleet`, which
-//! drives whole hosts with the bytes of their connections: `presets` combines workloads by the seed, and
-//! `scenario` scripts the fleet for regression tests. A seat is the index of a simulated machine.
+//! A member is a function of its inputs, so a run that derives every input from one seed can be replayed step
+//! by step on any machine. The [`core_world`] drives replicas with messages, for speed, and the backup world
+//! does so for several clusters that share one backup target. Everything else is a workload on the `fleet`,
+//! which drives whole servers with the bytes of their connections: `presets` combines workloads by the seed,
+//! and `scenario` scripts the fleet for regression tests. A seat is the index of a simulated machine.
 //!
 //! Invariant: the seed determines the run. No run depends on a real clock, a memory address, a hash map's
 //! order or the machine's randomness. [`trace::Trace`] hashes every step, so that two runs can be compared
@@ -73,6 +73,6 @@ mod wires;
 pub mod workload;
 mod world;
 
-// The path of version 0.4.0.
+// The module's name in version 0.4.0, kept for compatibility.
 #[doc(hidden)]
 pub use host_workload as host_world;

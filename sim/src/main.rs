@@ -42,7 +42,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Returns whether every seed passed, and the coverage has no gap where that is asked for.
+/// Runs the seeds. Returns whether all passed and, with `--coverage`, reached everything that they must.
 fn simulate(mut options: Options) -> Result<bool, String> {
     if options.shrink {
         std::panic::set_hook(Box::new(|_| {}));
@@ -93,7 +93,7 @@ fn simulate(mut options: Options) -> Result<bool, String> {
     written.map(|()| failed == 0 && gaps == 0)
 }
 
-/// Shrinks until `--shrink-seconds` are over, and reports the progress on stderr.
+/// Searches for a smaller failing case until `--shrink-seconds` are over, and reports the progress on stderr.
 fn shrink_in_time(seed: u64, options: &Options) -> Option<Options> {
     const INTERVAL: Duration = Duration::from_secs(2);
     let (start, mut next) = (Instant::now(), Duration::ZERO);
@@ -124,7 +124,8 @@ fn print_run(report: &Report, options: &Options) {
     }
     let Err(violation) = &report.verdict else { return };
     println!("seed {}: {}", report.seed, violation.0.replace('\n', "\n  "));
-    // Keeping the story of every seed would slow all of them down.
+    // Recording the calls (the "story") would slow every seed down, so a failed seed is run again to get
+    // them.
     let with_story = Options { brief: true, trace: false, twice: false, ..options.clone() };
     let calls = match report.story {
         Some(_) => report.calls_involved(),

@@ -1,4 +1,6 @@
 //! What every simulated member has: an identity, options, and a recovery from its disk.
+//!
+//! A seat is a machine's index. A checkpoint is a Raft snapshot on disk.
 
 use std::fmt;
 
@@ -177,8 +179,8 @@ pub(crate) fn run_recovery(
     }
 }
 
-/// What a replica shows to the checkers. The state's hash is left out where nothing was applied
-/// since `known`.
+/// What a replica shows to the checkers. The state's hash is left out where nothing was applied since index
+/// `known`.
 pub(crate) fn view(replica: &Replica, known: Option<Index>) -> View {
     let status = replica.status();
     let changed = known != Some(status.applied_index);

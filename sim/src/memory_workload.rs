@@ -26,7 +26,7 @@ use crate::trace::Trace;
 use crate::world::World;
 
 const LIMIT_BYTES: u64 = 24 << 20;
-/// The default limit is four fifths of the container.
+/// The memory of the member's container. By default, `--memory-limit` is four fifths of that.
 const CONTAINER_BYTES: u64 = LIMIT_BYTES / 4 * 5;
 /// What a member without data may keep: its tables, buffers and the tail of its log.
 const EMPTY_BYTES: u64 = 3 << 20;
@@ -73,12 +73,12 @@ pub(crate) struct MemoryWorkload {
     used_bytes: u64,
     /// The highest memory use since the last phase ended.
     peak_bytes: u64,
-    /// The member has run in the current step, so the allocator's peak is its own.
+    /// The member has run in the current step, so the allocator's peak in that step is attributed to it.
     has_run: bool,
 }
 
 impl MemoryWorkload {
-    /// The workload of a seed, changed as the case says.
+    /// Creates the simulation for `seed`. `case` overrides some of the seed's random choices.
     pub(crate) fn of_case(seed: u64, case: &Case, trace: Trace) -> Self {
         let (mut swarm, mut chance) = case.draw(seed, |swarm| swarm.calm_down());
         swarm.voters = 1;
@@ -105,7 +105,8 @@ impl MemoryWorkload {
     pub(crate) fn run(&mut self) -> Verdict {
         self.fleet.note(Kind::Phase, &format!("{:?}", self.plan));
         self.start()?;
-        // The first call and the first error fill static tables, which only one seed would count.
+        // Warm up, and restart to reset the count: the first call and the first error fill static tables,
+        // whose memory would otherwise count only against the first seed in this process.
         _ = self.call("Lease/LeaseRevoke", &LeaseRevokeRequest { id: LEASE })?;
         self.restart()?;
         let (keys, full_bytes) = (self.fill()?, self.used_bytes);
@@ -117,7 +118,7 @@ impl MemoryWorkload {
         self.require_keys(keys / SURVIVOR_INTERVAL)?;
         self.pass(SECOND)?;
         self.require("KV/Txn", &Plan { is_leased: false, ..self.plan }.puts(keys))?;
-        // A watch can still read the deletions of the compacted revision.
+        // Compact again: the first compaction had to keep the deletions at its own revision, for watches.
         self.compact()?;
         let bytes_max = EMPTY_BYTES + 2 * full_bytes / SURVIVOR_INTERVAL as u64;
         self.wait("memory follows the live data", |it| it.used_bytes <= bytes_max)?;
@@ -135,7 +136,8 @@ impl MemoryWorkload {
                 Err(failure) => break failure,
             }
         };
-        // The reserve for deleting the smallest records is about twice their size.
+        // The member reserves memory for deleting its records, about twice their size for the smallest. So it
+        // may reject writes well below the limit.
         let is_full = matches!(&failure, Failure::Refused(it) if it.code == Code::ResourceExhausted)
             && self.used_bytes > LIMIT_BYTES / 4;
         Rule::Refusal.require(is_full, || {
@@ -226,7 +228,8 @@ impl MemoryWorkload {
         let mut reply = Some(self.counted(|it| Ok(it.fleet.call(0, &call())))?);
         let end = self.fleet.now + PATIENCE;
         loop {
-            // A complete response is dropped before it can count.
+            // Drop a complete response within the measured step, so that it does not count as the member's
+            // memory.
             let result = self.counted(|it| {
                 it.react().and_then(|()| it.step())?;
                 let reply = reply.take_if(|reply| reply.is_ready() || it.fleet.now >= end);
@@ -253,7 +256,7 @@ impl MemoryWorkload {
         })
     }
 
-    /// Takes a step, and counts what that allocates and frees. The member must stay in its container.
+    /// Takes a step, and counts what that allocates and frees. The peak must not exceed `CONTAINER_BYTES`.
     fn counted<T>(
         &mut self,
         step: impl FnOnce(&mut Self) -> Result<T, Violation>,

@@ -1,8 +1,8 @@
 //! The network between members: which links are cut, how slow they are, and which messages they lose.
 //!
-//! Members are identified by their seats. Each direction between two members is a separate link, so that
-//! partitions can be one-way. Connections are up or down independently of links: a connection that is up
-//! over a cut link is half-open, which only a timeout reveals.
+//! Members are identified by their seats (machine indexes). Each direction between two members is a separate
+//! link, so that partitions can be one-way. Connections are up or down independently of links: a connection
+//! that is up over a cut link is half-open, which only a timeout reveals.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,7 @@
 //! The command line.
+//!
+//! A "whole host" is a complete server with its wire protocols, whereas a replica is only Raft, the WAL and
+//! the stores.
 
 use std::fmt;
 use std::ops::Range;
@@ -106,7 +109,7 @@ pub struct Options {
     pub world: World,
     /// Print every step.
     pub trace: bool,
-    /// Keep the story of the run, and print it.
+    /// Record and print the main events of the run: calls, faults, restarts and elections.
     pub brief: bool,
     /// Where to write the timeline: a page if the name ends in `.html`, else JSON for the dashboard.
     pub timeline: Option<PathBuf>,
@@ -120,7 +123,8 @@ pub struct Options {
     pub shrink: bool,
     /// After this many seconds, shrinking stops with the best case so far.
     pub shrink_seconds: u64,
-    /// List what was reached, and fail if there is a gap.
+    /// List the RPCs, errors, faults and rare events that the runs reached, and fail if a required one is
+    /// missing.
     pub coverage: bool,
 }
 

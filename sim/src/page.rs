@@ -1,6 +1,6 @@
 //! `--timeline FILE.html`: one self-contained page that shows a run, and where a rule was broken.
 //!
-//! Each member has a lane with its terms, its faults, and the calls that the verdict mentions. The
+//! Each member has a lane with its terms, its faults, and the calls that the failure message mentions. The
 //! page has no script and loads nothing.
 
 use std::collections::BTreeMap;
@@ -74,7 +74,7 @@ fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
-/// The last events up to `end`. If there are too many, other calls are left out first.
+/// The last events up to `end`. If there are too many, the calls that are not in `calls` are left out first.
 fn events(story: &Story, calls: &BTreeMap<usize, &Call>, end: u64, is_broken: bool) -> String {
     let mut moments: Vec<_> = story.moments.iter().filter(|moment| moment.time <= end).collect();
     let class = |kind| match kind {

@@ -1,7 +1,8 @@
 //! The simulator's own test: each bug that can be planted is found by a seed.
 //!
 //! Any change to the members' behavior changes what a seed does, so no seed is recorded. `tests/seeds.txt`
-//! names the world and the budget for each bug, and seeds are tried from 0 upwards.
+//! names the simulation ("world") and the number of seeds to try ("budget") for each bug, and seeds are tried
+//! from 0 upwards.
 //!
 //! The invariant: a seed counts only if it breaks a rule with the bug, and none without it.
 
@@ -16,7 +17,7 @@ pub struct Search {
     pub plant: Plant,
     /// The world that shows it.
     pub world: World,
-    /// Always zero, where the search begins. It is kept for programs that were written against 0.1.0.
+    /// The first seed to try, which is always zero. The field is kept for programs written against 0.1.0.
     pub recorded: u64,
     /// A seed below this one must find it.
     pub budget: u64,
@@ -46,7 +47,8 @@ impl Search {
     /// A seed that finds the bug, and the rule that breaks; none if the budget has no such seed.
     #[must_use]
     pub fn run(self) -> Option<(u64, Violation)> {
-        // As many seeds as can run in parallel, so that none runs after the bug is found.
+        // Run only as many seeds at once as there are CPUs, so that no further seed starts after the bug is
+        // found.
         let batch = std::thread::available_parallelism().map_or(1, usize::from);
         let (start, step, count) = self.ending.map_or((0, batch, batch as u64), |it| (it, 10, 1));
         (start..self.budget).step_by(step).find_map(|first| {

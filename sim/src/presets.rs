@@ -1,4 +1,5 @@
-//! Which workloads run on the fleet. One of them deploys the clusters, and others may join it.
+//! Which workloads run on the fleet, the simulation of whole servers. One of them deploys the clusters, and
+//! others may join it.
 
 use crate::api_workload::ApiWorld;
 use crate::api_workload::generated::Generated;
@@ -17,14 +18,14 @@ use crate::small_disks::SmallDisks;
 use crate::story::Kind;
 use crate::trace::Trace;
 
-/// The main workloads of `--world fleet` take turns. The length is prime, because the host workload
-/// chooses its own variants by remainders of the seed.
+/// The main workloads of `--world fleet` take turns. The length is prime, because the host workload chooses
+/// its own variants by remainders of the seed, and a common factor would exclude some.
 const ROTATION: [World; 11] = {
     use World::{Api, Host, Import, Operator, Requests};
     [Host, Operator, Api, Host, Import, Api, Host, Operator, Api, Host, Requests]
 };
 
-/// One seed in so many fills small disks instead. This number is prime too.
+/// One seed in this many runs the `SmallDisks` workload instead. The number is prime for the same reason.
 const SMALL_DISKS_INTERVAL: u64 = 37;
 
 /// The main workload of a run, with its fleet.

@@ -10,7 +10,7 @@ use quorra_core::store::v3::{DeleteRange, Interval, Write};
 /// needs fixing.
 pub(crate) fn next_step(leader: &Replica, quota_bytes: Option<u64>) -> Option<Request> {
     let (store, alarms) = (leader.state().v3(), leader.state().alarms());
-    // A CORRUPT alarm rejects deletions too.
+    // A CORRUPT alarm also rejects deletions, so it must be disarmed before space can be freed.
     let is_full = quota_bytes.is_some_and(|quota| store.bytes() > quota / 2);
     let must_free = is_full && !alarms.has(Kind::Corrupt);
     let body = if must_free && store.live_keys() > 0 {

@@ -23,13 +23,13 @@ pub(crate) struct RequestsWorld {
 }
 
 impl RequestsWorld {
-    /// The workload of a seed, changed as the case says.
+    /// Creates the simulation for `seed`. `case` overrides some of the seed's random choices.
     pub(crate) fn of_case(seed: u64, case: &Case, trace: Trace) -> Self {
         let (swarm, chance) = case.draw(seed, |swarm| {
             swarm.faults.retain(|fault, _| exclusions::allows(options::World::Requests, *fault));
             (swarm.voters, swarm.spares) = (swarm.voters.min(5), 0);
             swarm.knobs.uncommitted_bytes_max = 128 << 20;
-            // The model has no alarms, and expects every compaction from a client.
+            // The reference model knows neither alarms nor automatic compaction, so both are turned off.
             (swarm.knobs.quota_bytes, swarm.knobs.auto_compaction) = (None, AutoCompaction::Off);
         });
         let mut fleet = Fleet::new(swarm, vec![65_536], trace, chance);
@@ -57,7 +57,8 @@ impl RequestsWorld {
         drills::run(self).await
     }
 
-    /// The faults are over, so they no longer explain a failed request or a warning.
+    /// Waits until past faults can no longer explain a failed request or a warning, and then sends more
+    /// requests.
     async fn run_without_excuses(&mut self) -> Verdict {
         self.wait(AFTEREFFECTS).await?;
         self.generated.send_until(self.fleet.now + SECOND);

@@ -9,7 +9,7 @@ use quorra_core::store::{Outcome, State, v2};
 use crate::model::rights::Rules;
 use crate::model::{self, v3::Change};
 
-/// A slice size above any world's number of keys, so that reads finish in one slice.
+/// The number of keys that the store handles in one step. It exceeds any run's keys, so reads take one step.
 pub(crate) const SLICE_KEYS: usize = 1 << 20;
 
 /// When a revision was made, in milliseconds, and by which user.

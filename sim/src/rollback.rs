@@ -11,8 +11,8 @@
 //!   a log at least as up to date as the one it lost. Then no entry loses its quorum, and a second vote in
 //!   a forgotten term cannot elect a leader.
 //!
-//! If peers lack entries that the member had, they must remember that it had them. `core_world` has a
-//! scripted scene for that case.
+//! If peers lack entries that the member had, safety depends on their remembering that it had them.
+//! `core_world` has a scripted test for that case.
 
 use quorra_core::raft::{Index, Position};
 use quorra_core::replica::Replica;
@@ -33,14 +33,14 @@ pub(crate) struct Rollback {
     pub(crate) copy: Disk,
     /// The members that the copy knows, and how many were removed by then.
     members: (Vec<Identity>, usize),
-    /// The incarnation that was stopped for the rollback, and the log position that all peers must have
-    /// synced.
+    /// The start (incarnation) of the member that was stopped for the rollback, and the log position that all
+    /// peers must have synced.
     pub(crate) ended: Option<(u64, Position)>,
 }
 
 impl Rollback {
-    /// Copies the directory of a running member as it is, or as it was before its first start. None
-    /// if that is damaged, or the cluster too small.
+    /// Copies the directory of a running member as it is, or as it was before its first start. None if the
+    /// directory is damaged, or the cluster is too small.
     pub(crate) fn begin(
         fault: Fault,
         seat: usize,

@@ -43,14 +43,14 @@ pub struct Report {
     pub story: Option<Story>,
     /// When the rule was broken, or else the run ended, in virtual nanoseconds.
     pub ended: u64,
-    /// The world that was drawn.
+    /// The cluster, settings and faults that the seed chose.
     pub swarm: Swarm,
     /// The RPCs, errors, faults and rare events that the run reached.
     pub coverage: Coverage,
 }
 
 impl Report {
-    /// The brief trace, up to the broken rule. Empty without a story.
+    /// The output of `--brief`, up to the broken rule. Empty if `story` was not recorded.
     #[must_use]
     pub fn brief(&self) -> Vec<String> {
         self.story.iter().flat_map(|story| story.lines(self.ended)).collect()
@@ -125,7 +125,7 @@ fn panicked(panic: Box<dyn Any + Send>) -> Verdict {
     Err(Rule::NoPanic.broken(&text.unwrap_or("a panic without a message").replace('\n', " ")))
 }
 
-/// Runs a seed. Some seeds then also run a second world, which cannot be combined with the first.
+/// Runs a seed. Some seeds then also run the backup or the memory simulation, which need a run of their own.
 fn live(seed: u64, options: &Options) -> Report {
     let mut report = live_in(options.world, seed, options);
     let sequel = match options.world {

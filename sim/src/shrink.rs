@@ -1,8 +1,9 @@
 //! Looks for the smallest world in which a failing seed breaks the same rule.
 //!
 //! Each step drops a fault or a part of the world, or lowers the number of members, clients, calls or
-//! milliseconds. That changes every later random choice, so a step is tried with several variants.
-//! The size of a case is the length of its brief trace. The search is deterministic.
+//! milliseconds. That changes every later random choice, so a step is tried with several variants (random
+//! streams). A case is a set of such overrides, and its size is the length of its `--brief` output. The
+//! search is deterministic.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +34,7 @@ pub fn shrink(seed: u64, options: &Options) -> Option<Options> {
     shrink_while(seed, options, &mut |_, _| true)
 }
 
-/// Like [`shrink`], and ends early once `goes_on` returns false. After each run, it gets the number of
+/// Like [`shrink`], and ends early once `goes_on` returns false. After each run, `goes_on` gets the number of
 /// runs and the length of the shortest trace.
 pub fn shrink_while(
     seed: u64,
@@ -91,7 +92,8 @@ fn identity(report: &Report) -> Option<String> {
     Some(if is_panic { observed.replace(char::is_numeric, "") } else { rule?.to_owned() })
 }
 
-/// The cases that are one step smaller, those that drop most first. The last changes nothing.
+/// The cases that are one step smaller, those that drop most first. The last is `case` itself, so that its
+/// other variants are tried too.
 fn steps(case: &Case, swarm: &Swarm) -> Vec<Case> {
     let millis = |time: std::time::Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let (time, pause) = (millis(swarm.trouble), millis(swarm.think_max));

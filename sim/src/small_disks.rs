@@ -1,7 +1,8 @@
 //! A variant of the requests workload: a client fills small disks, and an operator deletes and compacts.
 //!
 //! The disks never grow. The rules are those of "Free disk space" in `docs/reference/limits.md`. The WAL's
-//! preallocation, the reserve and the requests are about 64 times smaller than in production.
+//! preallocation, the reserve (the space that a member keeps free) and the requests are about 64 times
+//! smaller than in production.
 
 use std::ops::Range;
 
@@ -43,7 +44,7 @@ pub(crate) struct SmallDisks {
     overwrites_per_mille: u64,
     /// The numbers of the keys that exist.
     keys: Range<u64>,
-    /// The acknowledged values that no compaction has discarded.
+    /// How many acknowledged values the store holds, including old revisions that are not compacted yet.
     values: u64,
 }
 
@@ -56,7 +57,7 @@ fn is_out_of_space(failure: &Failure) -> bool {
 }
 
 impl SmallDisks {
-    /// The workload of a seed, changed as the case says.
+    /// Creates the simulation for `seed`. `case` overrides some of the seed's random choices.
     pub(crate) fn of_case(seed: u64, case: &Case, trace: Trace) -> Self {
         let (mut swarm, mut chance) = case.draw(seed, |swarm| {
             swarm.calm_down();
@@ -175,7 +176,7 @@ impl SmallDisks {
         if !self.fleet.chance.per_mille(250) {
             return Ok(());
         }
-        // This is about as long as a snapshot takes.
+        // Writing a snapshot takes about this long, so the crash may interrupt it.
         let delay = self.fleet.chance.between(0, 20 * MILLISECOND);
         self.wait(delay).await?;
         let (seat, how) =

@@ -1,5 +1,5 @@
-//! The events of a run that a reader needs: calls, faults, restarts and terms. It is the source of the
-//! brief trace, of the calls that a verdict lists, and of the timeline page.
+//! The events of a run that a reader needs: calls, faults, restarts and terms. It is the source of the brief
+//! trace (`--brief`), of the calls in a failure report, and of the timeline page.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! What the worlds take from madsim: a runtime for each seed, its clock, and nodes that run tasks.
+//! What the simulations ("worlds") take from madsim: a runtime for each seed, its clock, and nodes that run
+//! tasks.
 //!
 //! A world is madsim's main task. It moves madsim's clock to the time of each event, which fires the
 //! timers that are due, and then yields until every other task waits again. It cannot sleep until the
@@ -115,7 +116,7 @@ impl Readiness {
         };
     }
 
-    /// Timers of a task can still fire after its end.
+    /// Marks the task as ended, so that its timers, which can still fire, do not make it count as ready.
     fn end(&self) {
         self.has_ended.store(true, Ordering::Relaxed);
         self.set(false);

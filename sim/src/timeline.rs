@@ -7,6 +7,9 @@
 //!
 //! Invariant: a timeline only observes. It draws no random numbers and records no step, so a seed's run and
 //! trace are the same with and without it.
+//!
+//! A seat is a machine's index. A turn is one event-loop iteration. A host is the server around a replica,
+//! which some simulations leave out.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -43,9 +46,9 @@ struct Seat {
     leads: Option<(Term, usize)>,
     /// While the member is down: the index of its crash in `Timeline::events`.
     down: Option<usize>,
-    /// The story of a replica that runs without a host, which would otherwise keep it.
+    /// The story of a replica that runs without a host. Normally the host keeps the story.
     story: Story,
-    /// The WAL batch that such a replica waits for, and since when.
+    /// The WAL batch that a replica without a host waits for, and since when.
     syncing: Option<(Ticket, u64)>,
 }
 

@@ -2,6 +2,8 @@
 //!
 //! Every step of a world is recorded. The hash covers all of them, so that equal hashes mean equal
 //! runs; the lines are kept for the reader of `--trace` only.
+//!
+//! The "story" has only the main events, for `--brief` and failure reports. A seat is a machine's index.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -119,7 +121,7 @@ impl Trace {
         self.seats.insert(member, seat);
     }
 
-    /// The text with the trace's names in the place of member IDs.
+    /// Replaces the member IDs in `text` with names such as `m0`.
     #[must_use]
     pub fn with_names(&self, text: &str) -> String {
         self.seats.iter().fold(text.to_owned(), |text, (id, seat)| {

@@ -1,8 +1,11 @@
 //! Which version each member runs, and the operator who upgrades them, rolls them back and finalizes.
 //!
-//! An old version is this code limited to format level 1, 2 or 3. Three rules are checked: no member of
-//! the cluster applies a level, and none is sent a message, that its version does not support; and an
-//! upgrade is not finalized unless a request or a deadline asks for it.
+//! The format level is the version of the data formats that a cluster uses. Finalizing an upgrade raises it,
+//! which rules out a rollback. A seat is a machine's index.
+//!
+//! An old version is this code limited to format level 1, 2 or 3. Three rules are checked: no member of the
+//! cluster applies a level, and none is sent a message, that its version does not support; and an upgrade is
+//! not finalized unless a request or a deadline asks for it.
 
 use std::collections::BTreeMap;
 
@@ -120,8 +123,10 @@ impl Versions {
         self.supported.iter().chain(&self.installed).all(|level| *level == Level::CURRENT)
     }
 
-    /// Whether a client may ask to finalize now, which it must then do. An operator does not ask in
-    /// the middle of a rollback, because peers learn of a member's restart only after a delay.
+    /// Returns whether the caller may request finalization now. If so, it must send that request.
+    ///
+    /// An operator does not ask in the middle of a rollback, because peers learn of a member's restart only
+    /// after a delay.
     pub(crate) fn request_finalization(&mut self) -> bool {
         let awaits_deadline = self.finalize_after.is_some() && self.chance.per_mille(950);
         let may_ask = !awaits_deadline && (!self.has_rolled_back || self.are_all_current());
@@ -149,7 +154,8 @@ impl Versions {
         })
     }
 
-    /// Without a request, an upgrade is finalized only when every member has run it for the whole wait.
+    /// Checks that, without a request, an upgrade is finalized only when every member has run the new version
+    /// for `finalize_after`.
     fn check_deadline(&self, replica: &Replica, now: Duration) -> Verdict {
         let Some(wait) = self.finalize_after.filter(|_| !self.is_requested) else { return Ok(()) };
         let members = &replica.membership().members;
@@ -171,8 +177,10 @@ impl Versions {
         self.are_all_current() && leader.state().level() < goal
     }
 
-    /// Checks a message before it is sent. The sender may not know of a rollback yet, but from level 2
-    /// on a member skips a report that it does not know.
+    /// Checks that the receiver's version supports a message.
+    ///
+    /// After a rollback, the sender may not know the receiver's version yet. Newer status messages are then
+    /// allowed, because from level 2 on a member skips those that it does not know.
     pub(crate) fn check_message(&self, from: usize, to: usize, message: &Message) -> Verdict {
         let is_skipped = self.has_rolled_back
             && (matches!(message, Message::Readiness(_) | Message::Backup(_))

@@ -31,11 +31,11 @@ pub(crate) const BURST_BYTES: usize = 20 * SEGMENT_BYTES;
 /// The owner of one end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Owner {
-    /// The member in a seat, in one of its incarnations.
+    /// A member's process: the index of its machine, and the number of its start.
     Member(usize, u64),
     /// A client.
     Client(usize),
-    /// A single request that the fleet sends.
+    /// A single request on a connection of its own (see `fleet::calls`).
     Call,
 }
 
@@ -242,7 +242,8 @@ impl Wires {
         self.made
     }
 
-    /// Closes or opens the window toward the dialer of a direct connection.
+    /// Blocks or unblocks writes toward the dialer of a connection from `open_direct`, as if it had stopped
+    /// reading.
     pub(crate) fn set_stalled(&mut self, id: WireId, is_stalled: bool) {
         let Some(Wire { directions: [_, back], .. }) = self.wires.get_mut(&id) else { return };
         back.window = if is_stalled { back.arrived.len() } else { usize::MAX };

@@ -20,7 +20,7 @@ use crate::leaseholders::Leaseholders;
 
 /// A value near the largest request that a simulated member takes.
 pub const LARGE_BYTES: usize = 50_000;
-/// Directories above a file that is deep in the tree.
+/// How many extra directories a deeply nested v2 path has.
 const DEEP: usize = 58;
 /// Keys in one bulk write, and how many of those a world has: enough to fill several pages of the key
 /// index and more than one block of the history.
@@ -238,7 +238,7 @@ impl Workload {
         Compare { interval: self.interval(), target, result }
     }
 
-    /// Many small keys below one key: ascending, descending or scattered.
+    /// Puts many small keys with a common prefix, in ascending, descending or scattered order.
     fn bulk_write(&mut self) -> Write {
         self.bulk_writes -= 1;
         let (parent, first) = (self.key(), self.chance.between(0, 996));
@@ -334,7 +334,7 @@ impl Workload {
         }
     }
 
-    /// Refreshes, directories, and a file in the place of a directory.
+    /// An unusual v2 write: a TTL refresh, an operation on a directory, or a path that leads through a file.
     fn rare_v2_write(&mut self, file: v2::Path, ttl: Option<u64>) -> v2::Write {
         let (value, renewed) = (Bytes::new(), Some(self.chance.between(1, 3)));
         let path = self.directory_or_file();

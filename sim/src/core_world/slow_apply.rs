@@ -1,7 +1,7 @@
-//! A scene: one transaction blocks the leader's apply for longer than a lease's TTL.
+//! A scripted test: one transaction blocks the leader's apply for longer than a lease's TTL.
 //!
-//! A lease that is renewed in time must live, however slow apply is. A lease that another member has
-//! reported as revoked must not be renewed, although the leader still has it.
+//! A lease that is renewed in time must live, however slow apply is. A lease that another member has reported
+//! as revoked must not be renewed, although the leader still has it.
 
 use std::time::Duration;
 
@@ -18,12 +18,12 @@ use crate::check::{Rule, Verdict};
 use crate::history::Outcome;
 use crate::world::{Step, World};
 
-/// No other client uses these.
+/// No other client uses these two lease IDs.
 const HELD: LeaseId = LeaseId(1_001);
 const REVOKED: LeaseId = LeaseId(1_002);
 const TTL: Duration = Duration::from_secs(2);
 pub(super) const KEYS: usize = 60;
-/// The transaction takes about this many turns, and each takes the leader this long.
+/// The transaction takes about `TURNS` event-loop iterations, and each takes the leader `SLOW_TURN`.
 const TURNS: usize = 600;
 const SLOW_TURN: Duration = Duration::from_millis(12);
 
@@ -72,7 +72,7 @@ impl CoreWorld {
             format!("{HELD:?} was renewed in time, and expired while apply was slow")
         })?;
         // A client abandons its lease if a keep-alive gets no response. So a keep-alive may wait for apply
-        // only to reset a lease checkpoint.
+        // only if it has to reset a lease checkpoint (the remaining TTL that was written to the log).
         let renewal = &self.history.operations()[renewal];
         let may_wait = self.swarm.knobs.lease_checkpoint_interval.is_some();
         Rule::Answered.require(may_wait || renewal.ended - renewal.started < nanos(TTL), || {

@@ -1,4 +1,6 @@
 //! The trace records for the core world's messages, connections and disk reads.
+//!
+//! The core world simulates replicas that exchange messages, without any wire format.
 
 use std::fmt;
 
@@ -104,7 +106,7 @@ impl fmt::Display for Summary {
     }
 }
 
-/// The steps that only this world has.
+/// The trace records that only the core world has.
 #[derive(Debug, Hash)]
 pub(super) enum Traffic {
     Sent { from: usize, to: usize, message: Summary, copies: usize },

@@ -1,7 +1,8 @@
 //! The coverage gate for rules: each must be checked ("judged") often, and waived ("excused") rarely.
 //!
-//! CI runs the core world and the fleet as two commands. Each rule belongs to one of them, which must check
-//! it often enough. The limit on waivers applies to both.
+//! A rule is a property that the simulator checks. CI runs two simulations: the core world (bare replicas)
+//! and the fleet (whole servers). Each rule belongs to one of them, which must check it often enough. The
+//! limit on waivers applies to both.
 
 use crate::check::Rule;
 use crate::options::World;

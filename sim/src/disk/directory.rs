@@ -16,7 +16,7 @@ use crate::member::StartError;
 
 const SECTOR_BYTES: usize = 512;
 
-/// What happens at a chosen write of a start, or of a small file.
+/// A fault that is injected at a chosen write, either of a starting member or to a record file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WriteFault {
@@ -41,7 +41,7 @@ impl Disk {
         Some(left)
     }
 
-    /// Makes a change in so many atomic parts. If it fails, any of them may have been made.
+    /// Makes a change that consists of `parts` atomic steps. If it fails, any subset may have been made.
     fn change(
         &mut self,
         needs_space: bool,

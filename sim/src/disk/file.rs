@@ -65,7 +65,7 @@ impl Patch {
         (from < to).then(|| Self { offset: from, data: data(), forsaken: self.forsaken })
     }
 
-    /// The blocks of that size that it touches.
+    /// The numbers of the blocks of `size` bytes that this write touches.
     fn blocks(&self, size: u64) -> Range<u64> {
         if self.offset < self.end() { self.offset / size..self.end().div_ceil(size) } else { 0..0 }
     }

@@ -1,4 +1,7 @@
 //! Disk faults other than crashes: corruption, lost writes and deleted files.
+//!
+//! The "platter" is the disk's durable content. A checkpoint is a Raft snapshot on disk. The `mark` file
+//! records how far the WAL is durable, so that recovery can detect a lost end.
 
 use std::mem;
 use std::time::Duration;
@@ -63,12 +66,13 @@ impl Disk {
         self.may_have_lost
     }
 
-    /// The next start need not find what this member ID has synced before.
+    /// Tells the checkers that the next start may lack data that was synced under this member ID.
     pub(crate) fn excuse_losses(&mut self) {
         self.may_have_lost = true;
     }
 
-    /// Peers may remember entries that another data directory had under the same member ID.
+    /// Records that another data directory has had this member ID. Peers may remember its entries, so this
+    /// member may rightly report that it has lost entries.
     pub(crate) fn reuse_id(&mut self) {
         self.has_suffered = true;
     }
@@ -84,7 +88,8 @@ impl Disk {
         self.has_failed
     }
 
-    /// Records a successful start. From now on, only remaining damage excuses lost records.
+    /// Records a successful start. From now on, synced records may only be missing if the disk is still
+    /// damaged.
     pub(crate) fn started(&mut self) {
         self.may_have_lost &= self.is_damaged();
     }

@@ -1,4 +1,7 @@
-//! The states that repairs have set aside, kept as the server's data directory keeps them.
+//! Simulates set-aside states: files that a member keeps in numbered directories when it repairs itself.
+//!
+//! A member sets its files aside if they are damaged, or a copy of its state if that is "outvoted" (differs
+//! from the quorum's). To salvage a state is to recover what is intact from its files.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -24,7 +27,8 @@ pub(super) struct SetAside {
 }
 
 impl SetAside {
-    /// A member deletes a precautionary copy of an earlier start.
+    /// Deletes the set-aside state that `file` names, if any. A member does that with a precautionary copy
+    /// that it made before its last restart.
     pub(super) fn remove(&mut self, file: File) {
         if let File::Outvoted(number) = file {
             self.states.remove(&number);
@@ -48,7 +52,8 @@ impl Disk {
         self.files.get(&file).is_some_and(|slot| slot.published.is_some())
     }
 
-    /// Completes the state that a self-repair has set aside, once its mark has moved.
+    /// Turns `partial` into a numbered state once `File::Mark` (the WAL's high-water mark) has been moved
+    /// too.
     pub(super) fn close_set_aside(&mut self) {
         if !self.has(File::Mark) {
             self.set_aside.close();
@@ -84,7 +89,7 @@ impl Disk {
         self.set_aside.states.keys().copied().chain(self.outvoted().map(|it| it.0)).collect()
     }
 
-    /// An operator deletes a state, also while the member runs.
+    /// Deletes the oldest set-aside state, as an operator would. The member may be running.
     pub(crate) fn delete_oldest_set_aside(&mut self) {
         if let Some(oldest) = self.all_set_aside_numbers().first() {
             self.set_aside.states.remove(oldest);
@@ -92,7 +97,7 @@ impl Disk {
         }
     }
 
-    /// Salvages the newest outvoted state of the running member, after the worst power cut.
+    /// Salvages the newest outvoted state of the running member, using only synced data.
     pub(crate) fn salvage_outvoted(&self) -> Option<Result<Salvaged, RecoveryError>> {
         let (number, image) = self.outvoted().last()?;
         Some(salvage_files([(&File::Outvoted(number), image)].into_iter()))
@@ -105,7 +110,7 @@ impl Disk {
         }
     }
 
-    /// What `snapshot save --salvage` makes of the member's own files, after the worst power cut.
+    /// What `snapshot save --salvage` recovers from the member's own files, using only synced data.
     pub(crate) fn salvage_own(&self) -> Result<Salvaged, RecoveryError> {
         let own = self.files.iter().filter(|(file, _)| !matches!(file, File::Outvoted(_)));
         let own = own.filter_map(|(file, slot)| Some((file, slot.published.as_ref()?)));
@@ -120,7 +125,7 @@ impl Disk {
         Some(salvage_files(newest.iter()))
     }
 
-    /// A copy with more damage.
+    /// A copy of the disk's synced data, with random corruption added.
     pub(crate) fn with_more_damage(&self) -> Self {
         let mut copy = Self { chance: self.chance.clone().fork(), ..self.platter() };
         for _ in 0..copy.chance.between(1, 4) {

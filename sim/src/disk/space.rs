@@ -12,8 +12,10 @@ const DOCUMENTED_RESERVE_BYTES: u64 = 16 << 20;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Space {
     pub(crate) size: u64,
-    /// A member's reserve is a constant that suits production's WAL segments. Beside the simulator's small
-    /// segments it would hide every mistake, so a disk can scale it down to this amount.
+    /// The free space that the member must keep.
+    ///
+    /// The server's constant suits production's WAL segments, and would hide every mistake with the
+    /// simulator's small ones, so the disk scales it down to this amount.
     pub(crate) reserve: u64,
     /// Applies while [`Condition::full`](super::Condition::full) is set.
     pub(crate) shortage: Shortage,
@@ -84,7 +86,7 @@ impl Disk {
         (offset + length).saturating_sub(image.map_or(0, Image::length)).min(length)
     }
 
-    /// Whether all these operations fit, without the space that some of them free.
+    /// Whether all these operations fit, not counting the space that some of them would free.
     pub(crate) fn has_room_for(&self, ops: &[DiskOp]) -> bool {
         let needed: u64 = ops.iter().map(|op| self.needed_bytes(op)).sum();
         needed == 0 || needed <= self.free_bytes()

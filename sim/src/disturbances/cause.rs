@@ -1,11 +1,14 @@
 //! The kinds of disturbances, and for how long each has effects.
+//!
+//! A disturbance is a fault or other condition that can explain a symptom: a timeout, a rejected request, a
+//! warning or an election.
 
 use crate::fleet::SECOND;
 
 /// Lists each cause once, for the type and for [`Cause::ALL`].
 macro_rules! causes {
     ($($(#[$doc:meta])* $cause:ident,)*) => {
-        /// A kind of disturbance of one member.
+        /// A kind of disturbance of one member. In the variants, "it" is that member.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub(crate) enum Cause {
             $($(#[$doc])* $cause,)*
@@ -27,9 +30,11 @@ causes! {
     /// One of its links is cut or delayed, or a connection is reset or refused.
     Link,
     /// Poor conditions throughout the fault phase: packet loss, low bandwidth, or network or disk latency
-    /// that is high for the election timeout. A symptom with no other cause counts as excused.
+    /// that is high for the election timeout.
+    ///
+    /// If a symptom has no other cause, its check counts as waived instead of passed.
     Weather,
-    /// Its network or its disk is slow enough to be reported, which explains no timeout or election.
+    /// Its network or its disk is slow enough to be reported as slow, but too fast to explain a timeout.
     Latency,
     SlowDisk,
     FullDisk,
@@ -54,7 +59,7 @@ causes! {
     Learner,
     /// After a forced start, restore, copy or second bootstrap, the machines do not form one cluster.
     Fork,
-    /// It was restored, and its history has not begun yet.
+    /// It was restored from a snapshot, and does not have the new cluster's history ID yet.
     Restored,
     /// It runs an earlier version.
     OldVersion,
@@ -71,9 +76,9 @@ causes! {
     Backlog,
     /// A client asks it to raise or disarm an alarm.
     AlarmRequest,
-    /// It has a NOSPACE alarm that had a cause.
+    /// It has a NOSPACE alarm that an earlier disturbance explains.
     NoSpaceAlarm,
-    /// It has a CORRUPT alarm that had a cause.
+    /// It has a CORRUPT alarm that an earlier disturbance explains.
     CorruptAlarm,
     /// v3 authentication is enabled.
     V3Auth,
@@ -81,7 +86,7 @@ causes! {
     HostileClient,
     /// Clients flood it, or do not read their responses.
     Overload,
-    /// Its backup target fails, or its spool is too small.
+    /// Its backup target fails, or it may keep too little WAL for entries that await upload.
     Backup,
 }
 
@@ -105,7 +110,7 @@ pub(crate) const DELAYS: &[Cause] = &[
 ];
 
 impl Cause {
-    /// For how long after its end it can have effects. None if it explains nothing that comes later.
+    /// For how many nanoseconds after its end this disturbance can still explain a symptom, if at all.
     pub(super) fn aftermath(self, election_timeout: u64, reconnection: u64) -> Option<u64> {
         // Members need up to two timeouts to notice a loss, on clocks that may be slow, and may retry.
         let settling = 5 * election_timeout;

@@ -1,4 +1,4 @@
-//! Each election after the first needs a cause.
+//! Checks that each election after the first is explained by a disturbance, such as an injected fault.
 //!
 //! An election lasts from the first candidate until there is a leader again, however many terms that takes.
 
@@ -10,7 +10,7 @@ use crate::check::view::View;
 use crate::check::{Rule, Verdict};
 use crate::world::World;
 
-/// Trouble at a minority of the other followers is no reason to campaign.
+/// The disturbances that explain an election. Delays at a minority of the other followers do not.
 const CAMPAIGN: Need<'_> = Need {
     rule: Rule::Quiet,
     causes: &[
@@ -27,7 +27,7 @@ const PLACEMENT: Need<'_> = Need { causes: &[(Scope::Listed, DELAYS)], ..CAMPAIG
 const DISTANCE: Need<'_> =
     Need { causes: &[(Scope::Own, &[Cause::Drift, Cause::Latency])], ..CAMPAIGN };
 
-/// The elections of one history.
+/// The elections of one history, that is, of the members that share one Raft log.
 #[derive(Debug, Default)]
 pub(super) struct Elections {
     term: Term,
@@ -37,7 +37,7 @@ pub(super) struct Elections {
     /// When the open election began, and at which candidate.
     began: (u64, usize),
     found: Found,
-    /// Its first term, if [`PLACEMENT`] was met at that time.
+    /// The open election's first term, if a disturbance listed in [`PLACEMENT`] applied when it began.
     placement_term: Option<Term>,
 }
 
@@ -63,7 +63,8 @@ pub(super) fn observe(world: &mut impl World, seat: usize, view: View) -> Verdic
     if !ends {
         return Ok(());
     }
-    // The message with the reason may arrive after the order to campaign.
+    // If the network reorders messages, the reason for a transfer may arrive after `TimeoutNow`, so the new
+    // leader may not know it.
     let may_be_closer = reason == LeaderReason::Distance || world.stage().swarm.weather.reorders;
     let is_closer = has_cause(world, (seat, now), &DISTANCE) && may_be_closer;
     let known = world.stage().disturbances.elections.entry(history).or_default();

@@ -36,7 +36,7 @@ pub(crate) enum Scope {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Need<'a> {
     pub(crate) rule: Rule,
-    /// One of these is enough.
+    /// The possible causes, each with the members that it must have affected. One match is enough.
     pub(crate) causes: &'a [(Scope, &'a [Cause])],
     /// How long the product may take to report the symptom, in nanoseconds.
     pub(crate) delay: u64,
@@ -64,7 +64,7 @@ struct Record {
 #[derive(Debug, Default)]
 pub(crate) struct Disturbances {
     records: BTreeMap<usize, Record>,
-    /// The elections of each history.
+    /// The elections of each history (a group of members that share one Raft log).
     elections: BTreeMap<usize, elections::Elections>,
     surveyed_at: u64,
 }
@@ -74,7 +74,7 @@ impl Disturbances {
         self.records.entry(seat).or_default()
     }
 
-    /// The cause affects this member now.
+    /// Records that `cause` affects the member on machine `seat` now.
     pub(crate) fn note(&mut self, now: u64, cause: Cause, seat: usize) {
         let previous = self.surveyed_at;
         let span = self.of(seat).spans.entry(cause).or_insert(Span { from: now, until: now });
@@ -94,7 +94,7 @@ impl Disturbances {
         Some(self.records.get(&seat)?.spans.get(&cause)?.until)
     }
 
-    /// The newest disturbances of these kinds, for the reader of a failure.
+    /// Lists the newest disturbances of the kinds in `need`, for a failure message.
     fn describe(&self, need: &Need<'_>) -> String {
         let fits = |cause| need.causes.iter().any(|(_, causes)| causes.contains(cause));
         let mut spans = Vec::new();
@@ -143,7 +143,7 @@ fn find_cause(world: &mut impl World, symptom: (usize, u64), need: &Need<'_>) ->
     }
 }
 
-/// Whether any disturbance, including `Weather`, meets this need.
+/// Whether any disturbance meets this need, even if only `Weather` (a generally poor network or disk).
 pub(crate) fn has_cause(world: &mut impl World, symptom: (usize, u64), need: &Need<'_>) -> bool {
     find_cause(world, symptom, need) != Found::Nothing
 }

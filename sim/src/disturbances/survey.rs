@@ -1,4 +1,7 @@
 //! Reads the present disturbances from the network, the disks and the processes of a world.
+//!
+//! A disturbance, or cause, is a fault or other condition that can explain a timeout, a warning or an
+//! election. A survey records those of all members.
 
 use std::time::Duration;
 
@@ -34,7 +37,7 @@ pub(super) struct Progress {
     lag_cause: Option<Cause>,
 }
 
-/// To be called before each event.
+/// Runs a survey if `INTERVAL` has passed since the last one. To be called before each event.
 pub(crate) fn survey_if_due(world: &mut impl World) {
     let stage = world.stage();
     if stage.now >= stage.disturbances.surveyed_at + INTERVAL {
@@ -125,7 +128,7 @@ fn add_state(replica: &Replica, causes: &mut Causes) {
 }
 
 impl Disturbances {
-    /// An alarm prolongs its cause until it is disarmed. An alarm without a cause explains nothing.
+    /// Counts each active alarm as a disturbance, but only if an earlier disturbance explains the alarm.
     fn add_alarms(&self, now: u64, seat: usize, replica: &Replica, causes: &mut Causes) {
         use Cause::{AlarmRequest, CorruptAlarm, Damage, Fork, FullDisk, NoSpaceAlarm, Quota};
         for alarm in replica.state().alarms().iter() {
@@ -135,7 +138,8 @@ impl Disturbances {
             };
             let times = self.records.keys().flat_map(|at| origins.map(|it| self.last(it, *at)));
             let Some(origin) = times.flatten().max() else { continue };
-            // A member that was held up applies old entries.
+            // A delayed member applies the alarm's entry late, so the time limit counts from the end of that
+            // delay.
             let delayed = DELAYS.iter().filter_map(|it| self.last(*it, seat)).max();
             causes.add_if(origins[0], now <= origin.max(delayed.unwrap_or(0)) + ALARM_DELAY);
         }

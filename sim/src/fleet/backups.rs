@@ -1,4 +1,8 @@
 //! Continuous backup of every cluster in a fleet, and the checks of what reaches the targets.
+//!
+//! The fleet is the set of simulated machines. A target stores backups as files called pieces: full backups
+//! and runs of log entries. A series is a sequence of pieces without gaps. A history is a group of members
+//! that must agree on one Raft log. A restore or a forced start begins another one (a fork).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,7 +33,8 @@ pub(super) struct Backups {
     chance: Chance,
 }
 
-/// A task on its way. Its machine may belong to another cluster by the time it arrives.
+/// A backup task in flight. It records its target and history, because its machine may belong to another
+/// cluster by the time the task is performed.
 #[derive(Debug)]
 pub(super) struct Upload {
     target: usize,
@@ -42,7 +47,7 @@ impl Backups {
         replica.enable_backups_with(self.policy.clone(), self.safeguards);
     }
 
-    /// Ends the quotas and protections of all targets.
+    /// Lifts the quotas of all targets, and lets them accept deletions again.
     pub(super) fn relax(&mut self) {
         for target in self.targets.values_mut() {
             (target.quota, target.held, target.protection) = (None, None, 0);
@@ -190,7 +195,8 @@ impl Fleet {
             let ledger = self.histories[history].ledger();
             let is_right = log_piece::decode(&piece, &object.bytes).is_ok_and(|(_, entries)| {
                 entries.iter().all(|entry| {
-                    // The checker of a later history may have missed its first entries.
+                    // After a fork, the checker's copy of the log may lack the first entries. Those are not
+                    // compared.
                     ledger
                         .range(entry.index..)
                         .next()
@@ -207,7 +213,8 @@ impl Fleet {
         Ok(JobResult::Backup(done))
     }
 
-    /// The newest command of this member's cluster, if that must reach the backup.
+    /// The index that the backup must reach: that of the newest command of this member's cluster. `None` if
+    /// backups are disabled or no command is known.
     pub(crate) fn backup_goal(&self, seat: usize) -> Option<Index> {
         self.backups.as_ref()?;
         if self.histories.has_forked {
@@ -236,7 +243,7 @@ impl Fleet {
         self.machines[seat].replica()?.backup_health()?.progress?.series
     }
 
-    /// The backup reaches the goal, and restores give the committed state.
+    /// Checks that the backup includes entry `goal`, and that restoring it gives the committed state.
     pub(crate) fn check_backup(&mut self, seat: usize, goal: Index) -> Verdict {
         Rule::Backup.require(self.is_backed_up(seat, goal), || {
             format!("entry {goal} is never backed up")
@@ -265,7 +272,7 @@ fn newest_command(replica: &Replica) -> Option<Index> {
     entries.find(|entry| !entry.payload.is_empty()).map(|entry| entry.index)
 }
 
-/// A task on a full target must not cost any history its newest restorable entry.
+/// Checks that a task on a target without free space has kept each history's newest restorable entry.
 fn check_newest_points(seat: usize, before: &Catalog, after: &Catalog) -> Verdict {
     let history = |series| before.history(series).or_else(|| after.history(series)).map(|it| it.0);
     let newest = |catalog: &Catalog, like: Series| {

@@ -79,7 +79,7 @@ impl Reply {
         lock(&self.0).result.is_some()
     }
 
-    /// Gives up if there is no result yet.
+    /// Takes the result, or returns `TimedOut` if there is none yet.
     pub(crate) fn take(self) -> Result<Response, Failure> {
         lock(&self.0).result.take().unwrap_or(Err(Failure::TimedOut))
     }
@@ -117,7 +117,7 @@ struct OpenCall {
 pub(super) struct Calls(BTreeMap<WireId, OpenCall>);
 
 impl Fleet {
-    /// Sends a request from a place in the network.
+    /// Sends a request from the network location `from`. The result arrives in `reply`.
     pub(crate) fn send(&mut self, from: usize, url: &str, call: &Call, reply: Reply) {
         let Some((to, listener)) = address_of(url).filter(|(to, _)| *to < self.machines.len())
         else {

@@ -1,4 +1,5 @@
-//! The disturbances that only a fleet has.
+//! The disturbances (conditions that explain a timeout, warning or election) that occur only in a fleet, the
+//! simulation of whole servers.
 
 use super::Fleet;
 use crate::disturbances::{Cause, Causes};
@@ -13,7 +14,8 @@ impl Fleet {
         causes.add_if(Cause::Fork, self.histories.has_forked && self.is_apart(seat));
     }
 
-    /// Whether this member runs, and does not share one history and leader with all others that do.
+    /// Whether this member runs, but does not form one cluster with all other running members, for example
+    /// because their history IDs or leaders differ.
     fn is_apart(&self, seat: usize) -> bool {
         let Some(process) = &self.machines[seat].process else { return false };
         let side = |at: usize| {

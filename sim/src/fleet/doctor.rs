@@ -26,7 +26,8 @@ async fn if_healthy(
     Ok(response.ok().filter(|it| it.level == "good"))
 }
 
-/// The machines of the voters that a member lists. A copy of a disk lists its original's address as its own.
+/// The machines of the voters that a member lists. The member itself maps to `seat`: if it runs on a copied
+/// disk, its listed address is that of the original machine.
 fn voters(workload: &mut impl Waiting, seat: usize) -> Vec<usize> {
     let replica = workload.fleet().machines[seat].replica();
     let members = replica.into_iter().flat_map(|it| it.membership().members.values());
@@ -62,11 +63,11 @@ pub(crate) async fn check_verdict(workload: &mut impl Waiting, seat: usize) -> V
     Ok(())
 }
 
-/// What explains a finding about a healthy cluster.
+/// The disturbances, such as injected faults, that can explain this finding in a healthy cluster.
 fn need_of(finding: &str) -> Need<'static> {
     use Cause::{Backup, Damage, Down, Election, Fork, Link, Membership, Pause, SlowDisk, Weather};
     use Scope::{Any, Listed};
-    /// Some findings report the past. This is longer than a run.
+    /// Some findings report past events. This delay is longer than a run, so any earlier cause counts.
     const PAST: u64 = 15 * 60 * SECOND;
     let (delay, causes): (_, &[(Scope, &[Cause])]) = match finding {
         "elections" => (PAST, &[(Listed, &[Election, Fork, Down, Weather])]),
@@ -90,7 +91,8 @@ fn need_of(finding: &str) -> Need<'static> {
     Need { rule: Rule::Diagnosis, causes, delay }
 }
 
-/// A complete cluster becomes "Healthy". Each finding above info needs a cause.
+/// Waits until this member reports "Healthy", as it must when all members run. Each finding above the level
+/// info must be explained by a disturbance.
 pub(crate) async fn await_health(workload: &mut impl Waiting, seat: usize) -> Verdict {
     let end = workload.fleet().now + 3 * PATIENCE;
     while workload.fleet().now < end {
@@ -111,8 +113,8 @@ pub(crate) async fn await_health(workload: &mut impl Waiting, seat: usize) -> Ve
         .broken(&format!("all members run, and m{seat} never reports a healthy cluster")))
 }
 
-/// Finds a member whose repair is blocked by the limit on set-aside states, and deletes its oldest one.
-/// Returns false if there is no such member.
+/// Finds a member that cannot repair itself because it keeps the maximum number of old states from earlier
+/// repairs, and deletes the oldest. Returns false if there is no such member.
 pub(crate) fn unblock_repair(fleet: &mut Fleet) -> bool {
     let blocked = fleet.machines.iter().position(|it| {
         it.replica().is_some_and(|replica| replica.repair_obstacle().is_some())

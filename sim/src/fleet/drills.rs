@@ -53,7 +53,7 @@ pub(crate) async fn run(workload: &mut impl Waiting) -> Verdict {
             })?;
         }
         workload.fleet().start(victim)?;
-        // Its peers redial within this time.
+        // The peers reconnect to the restarted member within this time.
         workload.wait(2 * SECOND).await?;
     }
     Ok(())
@@ -79,7 +79,8 @@ async fn write_across_end(workload: &mut impl Waiting, victim: usize) -> Verdict
     }
     workload.wait_until(10 * SECOND, |_| writes.iter().all(|it| it.2.is_ready())).await?;
     writes.into_iter().try_for_each(|(seat, installations, reply)| {
-        // A snapshot hides whether a write was applied.
+        // A member that has installed a snapshot cannot know whether that includes the write, so the call may
+        // fail.
         let lacks_proof = workload.fleet().shared.installations(seat) != installations;
         let result = reply.message::<()>();
         Rule::Failover.require_unless(lacks_proof, result.is_ok(), || {

@@ -1,4 +1,5 @@
-//! The faults of a fleet. Most of them are shared with the core world, through [`World`].
+//! Fault injection for a fleet, the simulation of whole servers. Most faults are shared with the simulation
+//! of bare replicas, through [`World`].
 
 use quorra_core::disk::{DiskFailure, Lane};
 use quorra_core::replica::Replica;
@@ -34,7 +35,8 @@ impl Fleet {
         nemesis::end(self);
     }
 
-    /// Marks an activity as running or finished. When it begins, the seed's `AIMED` faults are scheduled.
+    /// Marks a long operation, such as a restore, as running or finished. When it begins, those faults in
+    /// `AIMED` that the seed enables are scheduled to hit it.
     pub(crate) fn set_activity(&mut self, activity: Activity, is_on: bool) {
         if !is_on {
             self.activities.remove(&activity);
@@ -72,7 +74,8 @@ impl Fleet {
         world::happen(self, event)
     }
 
-    /// The shared faults choose among replicas, so processes that have none yet are crashed here.
+    /// Reports a fault to the workload. A kill or power cut may also crash processes that are still starting,
+    /// which the shared fault code misses because they have no replica yet.
     fn before_strike(&mut self, fault: Fault) {
         self.news.push_back(News::Struck(fault));
         let how = match fault {
@@ -87,13 +90,13 @@ impl Fleet {
         }
     }
 
-    /// From now on, exactly these lanes of a disk complete no write.
+    /// Makes the disk's write queues in `lanes` hang, and lets all others complete their writes again.
     pub(crate) fn set_disk_hung(&mut self, seat: usize, lanes: &'static [Lane]) {
         let (_, waiting) = std::mem::replace(&mut self.machines[seat].hung, (lanes, Vec::new()));
         waiting.into_iter().for_each(|event| self.schedule(self.now, event));
     }
 
-    /// The process takes no turn before that time.
+    /// Pauses the process on machine `seat` until `time`.
     pub(crate) fn pause_until(&mut self, seat: usize, time: u64) {
         self.machines[seat].process.iter_mut().for_each(|it| it.handicap.paused = time);
         self.wake(seat, self.now);
@@ -199,7 +202,7 @@ impl World for Fleet {
                 self.news.push_back(News::Succession(victim));
                 false
             }
-            // A workload's operator changes the members.
+            // Nothing to do here: the workload's simulated operator makes the membership changes.
             Fault::Membership => false,
             // A leader that is stopped transfers leadership first.
             Fault::Transfer => {

@@ -1,7 +1,9 @@
-//! Compares the states of members that follow one leader, whichever history they are thought to have.
+//! Compares the states of members that follow one leader, even if the simulator does not know which cluster
+//! they belong to.
 //!
-//! A command names the member, the start and the time that proposed it. So two members that have applied the
-//! same command at the same place in their logs must hold the same state, also after a fork.
+//! A command is unique: it records which member proposed it, in which of its starts, and when. So two members
+//! that have applied the same command at the same log position must hold the same state, even after a restore
+//! or forced start has created a second cluster. A seat is a machine's index.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! A client with the rules of etcd's Go client 3.7 (`retry.go`, `retry_interceptor.go`, `watch.go`).
 //!
 //! - It has one connection to each endpoint, and uses those that are open in turn. It checks no health.
-//! - It repeats a read after any `Unavailable`, and a write only after two certain texts.
+//! - It repeats a read after any `Unavailable`, and a write only after the two errors in `UNSENT`.
 //! - It makes 100 attempts, and pauses for 25 ms after each quorum of them.
 //! - It opens a stream again after any `Unavailable` except "no leader", without a limit.
 

@@ -1,11 +1,14 @@
-//! Which data directories must agree with each other. Each such history has a consensus checker.
+//! Tracks histories: groups of data directories that must agree on one Raft log. Each has a consensus
+//! checker.
 //!
-//! A deployed cluster is one history, and so is a fleet until an operator forces, restores or bootstraps a
-//! second time. After that, the simulator cannot know which cluster a new directory will join. It has no
-//! history until it has applied an entry of its leader's term, and then gets the one that its state names.
+//! A deployed cluster is one history until an operator forces a new cluster, restores, or bootstraps a second
+//! time. After such a fork, the simulator cannot know which cluster a new directory will join. The directory
+//! has no history until it has applied an entry of its leader's term, and is then assigned by the history ID
+//! in its state.
 //!
 //! Raft promises nothing once two directories have had one member ID, so that ends a history's checker.
-//! Durability, the states of `followers` and the members' own invariants are checked with or without a history.
+//! Durability, the state hashes (see `followers`) and the members' own invariants are checked with or without
+//! a history.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +35,7 @@ struct History {
 pub(crate) struct Histories {
     /// Whether there may be several histories, so that a new data directory need not belong to the first.
     pub(crate) has_forked: bool,
-    /// No directory gets a history.
+    /// If set, no directory is assigned to a history, which turns the consensus checks off.
     are_ignored: bool,
     all: Vec<History>,
     followers: Followers,
@@ -61,7 +64,7 @@ impl Histories {
     }
 }
 
-/// The history that a member's state names, if that is also its leader's.
+/// The history ID in a member's state, once the member has applied an entry of its current leader's term.
 fn current_history(replica: &Replica) -> Option<HistoryId> {
     let raft = replica.raft();
     raft.leader()?;

@@ -1,4 +1,8 @@
 //! How machines are deployed, started, ended, wiped and copied.
+//!
+//! The start procedure is the production code that decides whether a member bootstraps, joins or resumes. A
+//! history is a group of members that must agree on one Raft log. A restore or a forced start begins another
+//! one (a fork).
 
 use std::ops::Range;
 use std::task::Poll;
@@ -25,11 +29,12 @@ use crate::world::{Planned, Shared, World, disks, moments, processes};
 /// The progress of a start, for the workload that has given it its flags.
 #[derive(Debug)]
 pub(crate) enum Launch {
-    /// It waits, and may have made requests.
+    /// The start procedure is waiting, and may have queued requests for the workload to send.
     Waiting,
-    /// `--join-history` has moved this directory aside.
+    /// `--join-history` has replaced the data directory with an empty one. This is the old directory.
     MovedAside(Box<Disk>),
-    /// It has taken this step, perhaps only in part. A new directory has these IDs.
+    /// The procedure has taken this step, perhaps only in part. For a new data directory, `Bootstrap` has the
+    /// chosen cluster and member IDs.
     Took(Step, Option<Bootstrap>),
     /// The start procedure has refused to start, for a reason other than a disk error.
     Refused(Refusal<StartError>),
@@ -51,7 +56,7 @@ impl Fleet {
         history
     }
 
-    /// Deploys the swarm's voters as the only cluster, which the spares may join.
+    /// Deploys the first `swarm.voters` machines as the only cluster, which the other machines may join.
     pub(crate) fn deploy_voters(&mut self) {
         let seats = 0..self.swarm.voters;
         let cluster = ClusterId::of(&Vec::from_iter(seats.clone().map(|seat| identity(seat).id)));
@@ -196,7 +201,7 @@ impl Fleet {
         Ok(())
     }
 
-    /// Starts the host.
+    /// Starts the server (`Host`) around the recovered replica.
     fn boot(&mut self, seat: usize, started: Started) -> Verdict {
         let Started { mut replica, incarnation, arbitration, promotion, .. } = started;
         self.report_launch(seat, Launch::Running { is_forced: arbitration.is_forced, promotion });

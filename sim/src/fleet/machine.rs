@@ -28,7 +28,7 @@ pub(crate) type AuditLog = Box<dyn Fn() -> Box<dyn AuditQueue>>;
 /// The settings of one machine, which apply from its next start. [`Knobs`] has those of all machines.
 pub(crate) struct Flags {
     pub(crate) name: String,
-    /// The highest format level of its binary. Without one, the fault `Upgrade` chooses.
+    /// The highest format level that its binary supports. If `None`, the fleet's `Versions` decides.
     pub(crate) version: Option<Level>,
     /// None if tokens are JWTs.
     pub(crate) token_ttl: Option<Duration>,
@@ -43,9 +43,9 @@ pub(crate) struct Flags {
     /// Whether the workload supplies the flags of each start, and the environment that reaches other
     /// members.
     pub(crate) decides_start: bool,
-    /// The jobs that the workload performs.
+    /// Selects the server's background jobs that the workload performs instead of the fleet.
     pub(crate) delegates: fn(&Job) -> bool,
-    /// After so many turns in 1,000, the host checks its own invariants.
+    /// The chance, per mille, that the server checks its own invariants after an event-loop iteration.
     pub(crate) checks_per_mille: u64,
 }
 
@@ -62,21 +62,22 @@ pub(crate) struct Machine {
     pub(crate) disk: Disk,
     pub(crate) record: RecordWriter,
     pub(crate) clock: Clock,
-    /// See [`Histories`](super::Histories).
+    /// The group of data directories whose Raft log this machine must share, if known. See
+    /// [`Histories`](super::Histories).
     pub(crate) history: Option<usize>,
-    /// It rises with each start.
+    /// Identifies the current process. It rises with each start.
     pub(crate) incarnation: u64,
     /// The last index of its log at its latest start.
     pub(crate) recovered: Index,
     pub(crate) process: Option<Process>,
     pub(crate) starting: Option<Starting>,
-    /// It is not to be started for now.
+    /// The machine must not be started while this is set.
     pub(crate) held_down: bool,
     /// The newest revision and v2 index that it has returned to any client.
     pub(crate) told: (i64, u64),
     /// The voters that it knew when it last ended.
     pub(crate) voters: BTreeSet<MemberId>,
-    /// The lanes of its disk that hang, and the writes that would have completed.
+    /// The disk's write queues that hang, and the completion events that are held back meanwhile.
     pub(super) hung: (&'static [Lane], Vec<Planned>),
     /// Set if the disk is a copy. A copy has its original's member ID, so its syncs are tracked separately.
     pub(super) as_copy: Option<Shared>,

@@ -4,6 +4,9 @@
 //! faults and the checks that hold for every cluster. A [`Workload`] adds actors and rules of its own: it
 //! changes machines, opens connections, and is told the [`News`].
 //!
+//! A host is a whole server without I/O. A seat is a machine's index. A turn is one event-loop iteration. An
+//! incarnation identifies one start of a member. The swarm is the configuration that the seed has chosen.
+//!
 //! | module | job |
 //! | --- | --- |
 //! | `machine`, `lifecycle` | flags, disks and clocks; deploy, start, crash and wipe |
@@ -74,11 +77,11 @@ pub(crate) const SECOND: u64 = 1_000 * MILLISECOND;
 /// A `u64` after a seat is the incarnation that the event is meant for.
 #[derive(Debug)]
 enum Event {
-    /// It repeats at this interval.
+    /// A periodic tick, with its interval.
     Tick(u64),
     Turn(usize, u64),
     Shared(Planned),
-    /// A fault that is aimed at an activity.
+    /// A fault that is timed to hit a long operation, such as a restore.
     Aimed(Fault),
     ReadDone(usize, u64, ReadId, DiskRead),
     RecordDone(usize, u64),
@@ -100,14 +103,14 @@ pub(crate) enum News {
     Wire(usize, WireId),
     /// The member in this seat has accepted a connection.
     Accepted(usize, WireId),
-    /// A machine should start, and its flags leave the decision to the workload.
+    /// A machine with `decides_start` is due to start, and the workload must supply its flags.
     Launch(usize),
-    /// What has become of such a start.
+    /// The progress of a start that the workload has begun after `Launch`.
     Launching(usize, Launch),
     Started(usize),
     /// A member has taken its inputs. None of the resulting actions is performed yet.
     Turn(usize),
-    /// A job that the machine's flags leave to the workload, in this incarnation.
+    /// A background job that the workload must perform, with the seat and incarnation that requested it.
     Job(usize, u64, JobId, Box<Job>),
     Logged(usize, String),
     /// The process of this incarnation has ended.
@@ -171,8 +174,8 @@ pub(crate) struct Fleet {
 }
 
 impl Fleet {
-    /// A machine for each voter and spare of the swarm. None of them runs. Each direction of a
-    /// connection draws one of these `windows`.
+    /// A machine for each voter and spare of the swarm. None of them runs. Each direction of a connection
+    /// gets a TCP window size at random from `windows`.
     pub(crate) fn new(swarm: Swarm, windows: Vec<usize>, trace: Trace, mut chance: Chance) -> Self {
         let seats = swarm.voters + swarm.spares;
         let network = Network::new(swarm.weather.clone(), chance.fork());
@@ -201,7 +204,8 @@ impl Fleet {
         }
     }
 
-    /// Sends [`News::Tick`] at this interval, which is then the longest delay of a task's timer.
+    /// Sends [`News::Tick`] at this interval. The timers of madsim tasks fire only at events, so the interval
+    /// also limits how late they can be.
     pub(crate) fn tick_every(&mut self, interval: u64) {
         self.queue.push(self.now, Event::Tick(interval));
     }
@@ -222,7 +226,7 @@ impl Fleet {
         self.wires.advance(self.now);
     }
 
-    /// Records a step that also belongs in the brief trace.
+    /// Records `text` in the full trace, and in the summary that `--brief` prints.
     pub(crate) fn note(&mut self, kind: Kind, text: &str) {
         self.trace.record(self.now, &text);
         self.trace.note(self.now, kind, || text.into());

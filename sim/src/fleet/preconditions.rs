@@ -1,4 +1,7 @@
 //! Checks a promotion and a raise of the format level at the moment when they take effect.
+//!
+//! The format level is the version of the data formats that a cluster uses. A history is a group of members
+//! that must agree on one Raft log. A restore or a forced start begins another one (a fork).
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,8 @@
 //! A member's process: its host, its sockets, and the turns that it takes.
 //!
-//! The turns are those of the production reactor ([`quorra_net::turn`]); then come the actions, one by
-//! one.
+//! The host is the whole server without I/O, and a turn is one event-loop iteration. Production code
+//! ([`quorra_net::turn`]) gives the host its inputs. The actions that the host requests are then performed
+//! one by one.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -135,7 +136,7 @@ impl Process {
         self.sockets.values().find(|socket| !socket.peer).map(|socket| socket.wire)
     }
 
-    /// Whether its host keeps this connection.
+    /// Whether the host has this connection open.
     pub(crate) fn serves(&self, wire: WireId) -> bool {
         let socket = self.named.get(&wire).and_then(|id| self.sockets.get(id));
         socket.is_some_and(|socket| socket.phase == Phase::Open)
@@ -159,7 +160,7 @@ pub(crate) struct Turn<'a> {
 }
 
 impl Turn<'_> {
-    /// Gives the host its pending inputs and the flush, then closes connections whose linger time is over.
+    /// Gives the host its pending inputs and flushes it, then closes connections whose linger time is over.
     pub(crate) fn gather(&mut self) -> Verdict {
         turn::gather(self, self.now)?;
         self.end_lingering();

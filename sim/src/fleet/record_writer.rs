@@ -1,4 +1,8 @@
-//! The thread that writes `member/history` for a running member.
+//! Simulates the thread that writes the file `member/history` for a running member.
+//!
+//! A history is a cluster's lineage since its bootstrap, restore or forced start. The file's content, the
+//! "record", has the member's history and the outcome of conflicts with other histories. A member that serves
+//! no clients because of such a conflict is "withdrawn".
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -66,7 +70,7 @@ impl Fleet {
         if std::mem::replace(&mut newest.was_withdrawn, is_withdrawn) || !is_withdrawn {
             return Ok(());
         }
-        // Any unknown history will do: only the record of a withdrawn member lets it leave.
+        // `may_leave_for` an unknown history ID is true only if the record says that the member is withdrawn.
         Rule::OneStore.require(newest.record.may_leave_for(HistoryId(0)), || {
             format!("m{seat} stops serving because of another history, and does not store that")
         })

@@ -1,4 +1,9 @@
-//! Restores from a fleet's backup, also by following the advice of a refusal.
+//! Checks restores from a simulated cluster's continuous backup.
+//!
+//! A restore to a point that the backup lacks is refused, with advice on which points to restore instead.
+//! Those are checked too. A target stores backups as files called pieces: full backups and runs of log
+//! entries. A series is a sequence of pieces without gaps. A history is a cluster's lineage since its
+//! bootstrap, restore or forced start.
 
 use quorra_core::backup::{Content, Goal, Piece, Refusal, Request, Restored, Series};
 use quorra_core::identity::ClusterId;
@@ -51,7 +56,8 @@ pub(super) struct Drill<'a> {
 }
 
 impl Drill<'_> {
-    /// Restores the end, which must include this entry, and then asks for what the target does not hold.
+    /// Restores the latest point, which must include entry `backed_up`. Then requests points that the target
+    /// does not hold.
     pub(super) fn run(&mut self, backed_up: Index) -> Verdict {
         let end = self.restore(&Request::new(Goal::Latest))?;
         Rule::Backup.require(end >= backed_up, || {
@@ -64,7 +70,7 @@ impl Drill<'_> {
         self.lose_log_piece()
     }
 
-    /// With a gap in the log, the advice must keep every entry before the gap.
+    /// Temporarily removes a log piece. A restore must then still offer every entry before the gap.
     fn lose_log_piece(&mut self) -> Verdict {
         let pieces = || self.target.objects.keys().filter_map(|name| Piece::parse(name));
         let full = pieces().filter(|it| it.taken().is_some()).map(|it| it.end.index).max();
@@ -83,12 +89,13 @@ impl Drill<'_> {
         Ok(())
     }
 
-    /// A refusal must offer points that can be restored, of which one includes the entry `least`.
+    /// Requests a `goal` that should be refused. Each point offered instead must be restorable, and one must
+    /// include the entry `least`.
     fn follow_advice(&mut self, goal: Goal, least: Index) -> Verdict {
         let result =
             Request::new(goal).restore_or_offer(&mut self.target.client(self.now, self.keys));
         let refused = match result {
-            // Another leader has stored the lost entries too.
+            // The removed piece has left no gap, because another leader has uploaded its entries too.
             Ok(found) if goal == Goal::Latest => return self.compare(found.restored),
             Ok(_) => return Err(Rule::ExactRestore.broken(&format!("{goal:?} is not refused"))),
             Err(refused) => refused,

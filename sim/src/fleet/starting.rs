@@ -1,7 +1,8 @@
-//! A process that runs the production [start procedure](start), and has no host yet.
+//! A process that runs the production [start procedure](start), and does not serve yet.
 //!
-//! The procedure needs the machine's disk, which a madsim task could not borrow. So the fleet polls it
-//! whenever a timer or a response has woken it. A crash drops it at its current `await`.
+//! The procedure needs the machine's disk, which a madsim task could not borrow. So the fleet (the
+//! simulator's driver of all machines) polls the procedure whenever a timer or a response has woken it. A
+//! crash drops it at its current `await`.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -48,7 +49,7 @@ pub(super) struct Exchange {
     pub(super) recovered: Option<Box<Replica>>,
 }
 
-/// The simulated side of a start.
+/// The simulator's implementation of what the start procedure needs from its process.
 pub(super) struct Driver<E> {
     pub(super) environment: E,
     pub(super) initial: Option<Initial<E>>,
@@ -66,7 +67,8 @@ impl<E: Environment + Clone> Process<LentDisk> for Driver<E> {
         self.exchange.borrow().now.expect("each poll sets the time")
     }
 
-    /// The fleet names a process by its incarnation, so that must not depend on a wrong clock.
+    /// The procedure derives the incarnation (the number of this start) from this time. The fleet identifies
+    /// processes by incarnation, so the time must not come from a clock that faults can change.
     fn start_time(&self) -> WallTime {
         WallTime((self.incarnation * MILLISECOND).cast_signed())
     }
@@ -119,7 +121,8 @@ impl<E: Environment + Clone> Process<LentDisk> for Driver<E> {
     }
 }
 
-/// For the workloads whose members are given their IDs, as by a discovery service, and are never forced.
+/// An environment for starts that send no requests: the member is given its IDs, as by a discovery service,
+/// and `--force-new-cluster` is never set.
 #[derive(Clone)]
 pub(super) struct NoRequests;
 

@@ -1,4 +1,4 @@
-//! The trace steps for a fleet's network traffic.
+//! The trace records for network traffic in a fleet, the simulation of whole servers.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use crate::story::{Kind, Story};
 use crate::trace;
 use crate::wires::WireId;
 
-/// The steps that the core world does not have.
+/// The trace records that only a fleet has. `seat` is a machine's index, and `wire` a connection.
 #[derive(Debug, Hash)]
 pub(crate) enum Traffic<'a> {
     Accepted { seat: usize, wire: WireId, peer: bool },

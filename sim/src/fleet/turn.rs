@@ -1,4 +1,7 @@
 //! A running host: when it takes its turns, and what becomes of each action that it asks for.
+//!
+//! A host is a whole server without I/O. A turn is one event-loop iteration. An incarnation identifies one
+//! start of a member.
 
 use quorra_core::replica::{Job, JobId, JobResult, StopReason};
 use quorra_net::host::{Action, ConnectionId, Input, Level, Listener, Machine, Security};
@@ -50,13 +53,14 @@ impl Fleet {
     /// Gives a host an input with its next turn.
     pub(crate) fn tell(&mut self, seat: usize, incarnation: u64, input: Input<'static>) {
         if let Input::Memory { resident_bytes, bytes_max } = input {
-            // A member reserves a part of its limit for cleaning up.
+            // A member reserves part of its limit for deletions, so it may reject writes well below the
+            // limit.
             self.set_disturbed(Cause::MemoryLimit, seat, resident_bytes > bytes_max / 3);
         }
         self.touch(seat, incarnation, |process, _| process.inputs.push(input));
     }
 
-    /// Returns the result of a delegated job, after a delay.
+    /// Gives the host the result of a background job that the workload has performed, after `delay`.
     pub(crate) fn finish_job(
         &mut self,
         (seat, incarnation, id): (usize, u64, JobId),
@@ -208,7 +212,7 @@ impl Fleet {
     fn begin_job(&mut self, seat: usize, id: JobId, job: Job) {
         let incarnation = self.machines[seat].incarnation;
         let result = match job {
-            // A history's ID follows from such a secret, so each must be a new one.
+            // A new cluster derives its history ID from such a secret, so secrets must not repeat.
             Job::Secret(length) => JobResult::Secret(
                 (0..length).map(|_| self.chance.bits().to_le_bytes()[0]).collect(),
             ),
@@ -235,7 +239,8 @@ impl Fleet {
                 let text = format!("the cluster of m{seat} has accepted a write before its import");
                 Err(Rule::OneWriter.broken(&text))
             }
-            // Two data directories with one member ID explain these.
+            // These exits are legitimate if two data directories have had one member ID. The simulator cannot
+            // rule that out for a machine without a `history`.
             StopReason::Superseded | StopReason::Overruled(_)
                 if self.machines[seat].history.is_none() =>
             {

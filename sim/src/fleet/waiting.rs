@@ -1,4 +1,5 @@
-//! Workloads that are madsim's main task, and wait while the fleet and their other tasks run.
+//! Lets a workload wait in async code. The workload is madsim's main task, and while it waits, the simulated
+//! machines (the fleet) and its other tasks run.
 
 use prost::Message;
 
@@ -7,7 +8,7 @@ use super::{BACKUP_PATIENCE, MILLISECOND, SECOND, Workload};
 use crate::check::{Verdict, Violation};
 use crate::tasks::{self, Scheduler};
 
-/// See the module. The fleet must tick.
+/// A workload that can wait. It must call `Fleet::tick_every`, so that there is always a next event.
 pub(crate) trait Waiting: Workload {
     /// The minimum time between two evaluations of a wait condition.
     const LOOK_INTERVAL: u64 = MILLISECOND;

@@ -1,4 +1,6 @@
 //! Checks that every warning or error in a member's log is explained by a disturbance.
+//!
+//! A disturbance is an injected fault or another recorded condition, such as a membership change.
 
 use quorra_net::host::Level;
 
@@ -38,7 +40,8 @@ const TABLE: &[Row] = &[
     (&["the v2 API accepts writes"], 0, &[(Own, &[V3Auth])]),
     (&["removed from the cluster"], 0, &[(Any, &[Membership, Outsider, Fork])]),
     (&["may run on a copy", "the state hash of a member differs"], 5, &[(Any, &[Fork])]),
-    // A restored member that learns its history reconnects to the peers that have not confirmed it yet.
+    // A restored member that learns its cluster's history ID reconnects to the peers that have not confirmed
+    // that ID yet.
     (&["needs a new handshake"], 5, &[(Any, &[Fork, Damage]), (Own, &[Restored])]),
     (&["history", "serves clients again"], 5, &[(Any, &[Fork, Damage])]),
     (&["cluster ID mismatch"], 0, &[(Any, &[Fork]), (Own, &[HostileClient])]),
@@ -53,7 +56,7 @@ const TABLE: &[Row] = &[
             (Any, &[Membership, Outsider, Fork, OldVersion]),
         ],
     ),
-    // A request is logged when it ends.
+    // A slow request is logged only when it ends, which can be seconds after its cause.
     (
         &["request stats", "took too long"],
         7,

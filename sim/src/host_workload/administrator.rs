@@ -1,4 +1,4 @@
-//! The administrator: a client of the RPCs that the workload does not use.
+//! The administrator: a client of the RPCs that the ordinary simulated clients do not use.
 //!
 //! It runs the scripted call sequences (errands) in `errands.txt`, and checks the status and the hashes
 //! that members report.

@@ -1,5 +1,8 @@
 //! Workload clients: each sends requests over a connection to one member, and records the outcomes in
 //! the history.
+//!
+//! The history is the list of all operations, for the checkers. A guest is a simulated client of any kind. A
+//! seat is a machine's index.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -195,7 +198,7 @@ impl HostWorld {
         }
     }
 
-    /// What the operator has to do about a full store or an alarm, and the leader's seat.
+    /// The leader's seat, and the next request that frees space or disarms an alarm, if one is needed.
     pub(super) fn next_remedy(&self) -> Option<(usize, Request)> {
         let leader = self.fleet.leader().filter(|_| self.tenants.is_none())?;
         let step = remedy::next_step(
@@ -251,7 +254,8 @@ impl HostWorld {
         Ok(())
     }
 
-    /// A silent connection is a failure if its member still serves it. Otherwise the client leaves.
+    /// Handles a connection that has been silent for too long during a call. That breaks a rule if the member
+    /// still has it open. Otherwise the client disconnects.
     fn check_line(&mut self, guest: usize) -> Verdict {
         let Some((operation, seat, wire, since)) = self.patient_call(guest) else { return Ok(()) };
         self.check_silence((self.history.operations()[operation].call, seat, wire), since)?;

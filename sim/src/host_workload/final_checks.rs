@@ -1,4 +1,7 @@
-//! The end of a run: heals all faults, requires progress, cuts the power, and checks the history.
+//! The end of a run: heals all faults, requires progress, cuts the power, and checks all responses.
+//!
+//! A guest is a simulated client of any kind. A seat is a machine's index. The cluster has "settled" when all
+//! members follow one leader, have caught up, and have no work left.
 
 use std::time::Duration;
 
@@ -30,8 +33,8 @@ use crate::world::{Step, World, disks, idle, processes, slow_disks};
 const PATIENCE: Duration = Duration::from_secs(60);
 
 impl HostWorld {
-    /// On a narrow link, nothing of a burst arrives for longer than an election timeout. To the members
-    /// that looks like a link that drops entries.
+    /// Whether a leader has resigned because of low bandwidth. A burst of bytes arrives all at once, which
+    /// can take longer than an election timeout. To the members that looks like a link that drops entries.
     fn has_resigned_during_burst(&self) -> bool {
         let silence = self.fleet.wires.network.sending_time(BURST_BYTES);
         let mut replicas = self.fleet.machines.iter().filter_map(Machine::replica);
@@ -61,7 +64,7 @@ impl HostWorld {
         self.audit.check(&self.history)?;
         self.fleet.end_faults();
         if self.fleet.swarm.is_calm() {
-            // A later write would wake a stream that hangs.
+            // Check the watches now: a later write would wake a hanging stream, and hide the bug.
             self.await_watches()?;
         }
         self.end_succession();
@@ -149,9 +152,9 @@ impl HostWorld {
         self.settle("the disks are fast again").under(Rule::Recovers)
     }
 
-    /// In some worlds, the settled cluster is left alone for a while.
+    /// In some runs, leaves the settled cluster alone for a while, and checks that it becomes idle.
     fn stay_idle(&mut self) -> Verdict {
-        // Backups take checkpoints on a timer, so such a cluster is never idle.
+        // Backups write Raft snapshots on a timer, so a cluster with backups is never idle.
         if self.fleet.backs_up() || !self.fleet.chance.per_mille(300) {
             return Ok(());
         }
@@ -195,8 +198,10 @@ impl HostWorld {
         }
     }
 
-    /// An initial member that took writes under an older version, and was upgraded before it had the
-    /// cluster key, cannot prove that its data is of this history. The operator has to replace it.
+    /// Finds an initial member that took writes under an older version, and was upgraded before it had the
+    /// cluster's shared key.
+    ///
+    /// It cannot prove that its data belongs to this cluster, so the operator has to replace it.
     fn refused_upgraded_member(&self) -> Option<usize> {
         let all =
             || self.fleet.machines.iter().map(|member| member.replica().map(|it| it.standing()));
@@ -208,11 +213,12 @@ impl HostWorld {
         })
     }
 
-    /// A cluster that this version has bootstrapped with a peer secret refuses a new voter of an older
-    /// version, and tells the operator to upgrade it.
+    /// Finds a new voter that is refused because it runs an older version. A cluster that the current version
+    /// has bootstrapped with a peer secret does that, and tells the operator to upgrade the voter.
     fn refused_old_voter(&self) -> Option<usize> {
         let leader = self.fleet.leader();
-        // Without that voter, there may be no quorum for an election.
+        // Without the refused voter there may be no quorum, and so no leader. Then all running members are
+        // examined.
         let asked = leader.map_or_else(|| self.fleet.running(), |it| vec![it]);
         asked.into_iter().find_map(|seat| {
             let refuser = self.fleet.machines[seat].replica()?;

@@ -17,8 +17,8 @@ use super::HostWorld;
 const STRANGER: MemberId = MemberId(0x1234);
 
 impl HostWorld {
-    /// Builds a handshake with a member's ID or an unknown one, followed by a Raft message. Returns
-    /// `None` while the target has no cluster key with which to detect the forgery.
+    /// Builds a handshake with a member's ID or an unknown one, followed by a Raft message. Returns `None`
+    /// while the target has no cluster key (the members' shared secret) with which to detect the forgery.
     pub(super) fn forge(&mut self, seat: usize) -> Option<Bytes> {
         let replica = self.fleet.machines[seat].replica()?;
         replica.state().cluster_key()?;

@@ -1,4 +1,6 @@
 //! The connection of a client that reads one response at a time, as lines or as gRPC messages.
+//!
+//! A guest is a simulated client of any kind.
 
 use std::collections::VecDeque;
 

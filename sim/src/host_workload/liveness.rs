@@ -2,6 +2,8 @@
 //!
 //! The rule counts silence, not the time that a call takes: a large response through a small window
 //! is slow, but it never stops.
+//!
+//! A "fast world" is a run without faults, and with a fast network and fast disks.
 
 use quorra_core::store::alarm::Kind;
 

@@ -1,10 +1,10 @@
-//! The host workload: clients of every protocol on one cluster of the fleet.
+//! The host workload: clients of every protocol on one cluster of whole simulated servers ("hosts").
 //!
-//! The core world's models check them: parsed responses go into the same kind of history, and the
-//! committed log gives their order.
+//! The clients are called guests, and the fleet runs the machines. Parsed responses are recorded and compared
+//! with reference models, in the order of the committed log. A world is everything that one seed simulates.
 //!
-//! A run has the core world's phases: fault injection, then recovery, in which the cluster must make
-//! progress, and finally a power loss on all members, which every acknowledged write must survive.
+//! A run has three phases: fault injection, then recovery, in which the cluster must make progress, and
+//! finally a power loss on all members, which every acknowledged write must survive.
 
 mod administrator;
 mod client;
@@ -53,7 +53,7 @@ use succession::Succession;
 use tenant::Tenant;
 use watcher::Watcher;
 
-/// The history of the only cluster.
+/// The index of the only cluster's consensus checker in `Fleet::histories`.
 const HISTORY: usize = 0;
 /// How often `run_until` evaluates its condition, in nanoseconds.
 const LOOK_INTERVAL: u64 = 1_000_000;
@@ -106,7 +106,7 @@ impl HostWorld {
         Self::of_case(seed, plant, &Case::default(), Trace::new(told))
     }
 
-    /// The world of a seed, changed as the case says.
+    /// Creates the simulation for `seed`. `case` overrides some of the seed's random choices.
     #[must_use]
     pub fn of_case(seed: u64, plant: Option<Plant>, case: &Case, trace: Trace) -> Self {
         let mut tenants = None;
@@ -119,7 +119,8 @@ impl HostWorld {
                 }
             }
             match seed % 30 {
-                // A disk is only damaged while the operator has no membership change under way.
+                // Membership changes are made rare here, because a disk is only damaged while none is under
+                // way.
                 4 | 10 => {
                     swarm.keep_operator_busy(Fault::BitRot);
                     let mean = Duration::from_secs;
@@ -146,7 +147,7 @@ impl HostWorld {
         let window = chance.pick(&[200, 3_000, 65_536, 1 << 20]);
         let mut guests = invite(&swarm, &mut chance);
         if let Some(Tenants::Users(_)) = tenants {
-            // Only tenants have v3 auth tokens, so the other clients must use v2.
+            // Only `Guest::Tenant` clients have v3 auth tokens, so the other clients must use v2.
             for guest in &mut guests {
                 if let Guest::Client(client) = guest {
                     client.dialect = Dialect::V2;

@@ -193,13 +193,13 @@ impl HostWorld {
 
     // --- Machines.
 
-    /// Whether removing a member is unsafe now: one is kept down for a succession, or a disk is lost or
-    /// damaged.
+    /// Whether removing a member is unsafe now: one is kept down while all others are replaced, or a disk is
+    /// lost or damaged.
     fn is_impaired(&self) -> bool {
         self.succession.is_some() || self.fleet.lacks_a_disk()
     }
 
-    /// Tells the fleet whether a lost disk would be replaced.
+    /// Tells the fault injection whether the operator is ready to replace a member that loses its disk.
     pub(super) fn update_tending(&mut self) {
         let is_ready =
             |guest: &Guest| matches!(guest, Guest::Operator(it) if it.expects_no_removal());

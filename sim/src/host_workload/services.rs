@@ -1,4 +1,6 @@
 //! Encodes the tenants' requests as gRPC calls, and decodes the responses.
+//!
+//! A tenant is a stateful simulated client of v3 authentication, locks, elections or snapshots.
 
 use bytes::Bytes;
 use prost::Message;

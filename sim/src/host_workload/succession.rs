@@ -20,7 +20,7 @@ const LAG_MAX: u64 = 10;
 /// A succession in progress.
 #[derive(Debug)]
 pub(super) struct Succession {
-    /// The seat of the absent member.
+    /// The machine of the absent member.
     away: usize,
     /// The other members that the absent member knows.
     old: Vec<MemberId>,
@@ -42,7 +42,7 @@ impl HostWorld {
         }
     }
 
-    /// The leader's seat, and the next membership change to send to it.
+    /// The leader's machine, and the next membership change to send to it.
     pub(super) fn succeed(&mut self) -> Option<(usize, Wish)> {
         let leader = self.fleet.leader()?;
         let replica = self.fleet.machines[leader].replica()?;

@@ -1,8 +1,10 @@
 //! A tenant's connection: one call at a time, to a random member, which may be abandoned at any moment.
 //!
+//! A tenant is a stateful simulated client of v3 authentication, locks, elections or snapshots.
+//!
 //! After the fault phase, a `Lock` or `Campaign` call waits as long as a cluster member serves its
-//! connection. No lease is renewed then, so every such call must end, and a missed wakeup keeps the
-//! world from settling.
+//! connection. No lease is renewed then, so every such call must end, and a missed wakeup fails the run's
+//! final checks.
 
 use bytes::BytesMut;
 use quorra_core::raft::Index;
@@ -42,9 +44,10 @@ struct Open {
     ask: Ask,
     token: Option<String>,
     asked: u64,
-    /// The incarnation of the member that `first` was read from.
+    /// Which start of the member `first` was read from. A restart makes `first` invalid.
     incarnation: u64,
-    /// As in [`Observation`].
+    /// The member's applied index when the call began. `fresh` is the highest of any member. See
+    /// [`Observation`].
     first: Index,
     fresh: Index,
     head: Fields,

@@ -78,7 +78,7 @@ pub(super) fn stream_outcome(
         whole.merge(message).map_err(|error| Violation(error.to_string()))?;
         count += 1;
     }
-    // A compaction may overtake a stream that has begun, at whatever revision it reads.
+    // A stream that reads the current revision can fail too, if a compaction passes that revision meanwhile.
     let is_current =
         matches!(request, Request::Read(Read::V3Range { range, .. }) if range.revision == 0);
     if is_current && field(trailers, "grpc-message").is_some_and(|it| it.ends_with("compacted")) {

@@ -30,7 +30,7 @@ use crate::model::v3::Change;
 use crate::trace::Trace;
 use crate::world::Step;
 
-/// The share of worlds that have v3 watchers, per mille.
+/// How many seeds in 1,000 have v3 watchers.
 const WORLDS: u64 = 600;
 const PATH: &str = "/etcdserverpb.Watch/Watch";
 
@@ -118,8 +118,8 @@ impl HostWorld {
         self.listen(guest)
     }
 
-    /// Records prolonged silence for the checker: in a fast world, a silent stream must already have
-    /// delivered all its events.
+    /// Records prolonged silence for the checker: in a run without faults or slow links, a silent stream must
+    /// already have delivered all its events.
     fn note_silence(&self, stream: &mut Stream) {
         let since = stream.silent_at.filter(|(time, _)| *time > stream.ear.heard_at);
         let shown =
@@ -317,7 +317,8 @@ impl HostWorld {
         self.v3_watched.extend(stream.watches.into_iter().map(|open| open.watch));
     }
 
-    /// The call of a watch that a running member serves, and that lacks an event or a confirmation.
+    /// Finds a watch that is open on a running member but lacks an event or a confirmation. Returns its call
+    /// number.
     pub(super) fn lagging_watch(&self, changes: &[Change]) -> Option<usize> {
         let streams = self.guests.iter().filter_map(|guest| match guest {
             Guest::V3Watcher(watcher) => watcher.stream.as_ref(),

@@ -15,7 +15,8 @@ pub(crate) struct Habits {
     pub(crate) pads: bool,
     /// Its calls have a deadline, and fail if the member has no leader.
     pub(crate) needs_leader: bool,
-    /// It identifies itself as etcd's Go client, so an impaired member refuses its calls.
+    /// It identifies itself as etcd's Go client, so an impaired member refuses its calls to make it retry at
+    /// another endpoint.
     pub(crate) is_go: bool,
     /// The size of its HPACK table.
     pub(crate) table_bytes: usize,
@@ -24,13 +25,14 @@ pub(crate) struct Habits {
     pub(crate) pings: bool,
     /// It sends the headers of all new calls first, and then their bodies in reverse order.
     pub(crate) interleaves: bool,
-    /// It opens no window of a stream before [`Talk::open_windows`](super::http2::Talk::open_windows).
+    /// It refills no stream's window until [`Talk::open_windows`](super::http2::Talk::open_windows) is
+    /// called.
     pub(crate) withholds: bool,
     /// It compresses its gRPC messages with gzip.
     pub(crate) compresses: bool,
-    /// It allows the member no HPACK table.
+    /// It sets `SETTINGS_HEADER_TABLE_SIZE` to zero, so the member must not use a dynamic HPACK table.
     pub(crate) has_no_table: bool,
-    /// The `grpc-timeout` of its calls, unless it needs a leader.
+    /// The `grpc-timeout` of its calls. Not for use with `needs_leader`, which sends its own.
     pub(crate) timeout: Option<&'static str>,
 }
 

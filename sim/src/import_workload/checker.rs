@@ -1,4 +1,9 @@
 //! The rules of an import. They compare what the clusters have applied, and what clients were told.
+//!
+//! A live import replicates a running cluster (the "source") into a new one (the "copy"). To finish, it makes
+//! the source reject writes with a CORRUPT alarm (the "fence"), and then the copy starts to accept writes
+//! (the "switch"). A fence is identified by the alarm's member ID. After a failure or an abort, the import
+//! "releases" the source by removing its fence.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,7 +59,7 @@ pub(super) struct View {
     phase_changed: u64,
     pub(super) fences: Option<Fences>,
     pub(super) switch_revision: i64,
-    /// The revision of the newest complete copy.
+    /// The newest source revision of which this cluster has had a complete copy.
     pub(super) copied: i64,
     /// The revisions of the copies that are kept as files.
     kept: BTreeSet<i64>,
@@ -85,7 +90,7 @@ impl Checker {
         &self.views[&ORIGINAL]
     }
 
-    /// Looks at a member after its turn.
+    /// Updates the cluster's view from one member after an event-loop iteration, and checks the new state.
     pub(super) fn observe(&mut self, now: u64, cluster: Deployment, replica: &Replica) -> Verdict {
         let (status, state) = (replica.status(), replica.state());
         let view = self.views.entry(cluster).or_default();
@@ -149,8 +154,8 @@ impl Checker {
         }
     }
 
-    /// An import has recorded the end of a release. Only a request that has reached the source since the
-    /// release has `begun` can explain that the fence is raised.
+    /// Checks that `fence` is gone from the source when the import reports its release as complete. The
+    /// exception is a fence that a delayed request has raised since the release began, at time `begun`.
     fn check_release(&self, cluster: Deployment, fence: u64, begun: u64) -> Verdict {
         let is_removed = self.source().alarms.get(&fence).is_none_or(|raised| *raised >= begun);
         Rule::OwnFence.require_unless(self.is_source_gone, is_removed, || {
@@ -267,7 +272,8 @@ impl Checker {
         Ok(())
     }
 
-    /// Checks what must hold at all times. Time limits count from `calm_from` at the earliest.
+    /// Checks what must hold at all times. Time limits count at the earliest from `calm_from`, when faults
+    /// stop having effects.
     pub(super) fn check(&self, now: u64, calm_from: u64) -> Verdict {
         for (cluster, view) in &self.views {
             let (Some(phase), Some(fences), source) = (view.phase, view.fences, self.source())

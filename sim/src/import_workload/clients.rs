@@ -1,4 +1,5 @@
-//! The clients. They use both clusters for the whole run, as if nobody had told them about the switch.
+//! The clients of a live import. They use both the source cluster and the importing cluster for the whole
+//! run, as if they had not been told to move from one to the other.
 
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ pub(super) const LOCK: Bytes = Bytes::from_static(b"lock");
 pub(super) const TTL_MAX: u64 = 5;
 
 impl ImportWorld {
-    /// Returns the node that they run on.
+    /// Starts the clients, and returns the madsim node that they run on.
     pub(super) fn start_clients(&mut self) -> Node {
         let mut node = self.scheduler.node();
         for number in 0..2 * self.fleet.swarm.clients {

@@ -1,4 +1,5 @@
-//! The clusters of an import on the fleet, and the times in which faults excuse a delay.
+//! Deploys the source and the importing clusters of a live import, handles their events, and tracks for how
+//! long faults suspend the checker's time limits.
 
 use std::ops::Range;
 
@@ -75,7 +76,7 @@ impl ImportWorld {
         (self.import_flags[at], self.fleet.machines[at].flags.imports) = (flags, flags.is_some());
     }
 
-    /// Cuts links, at most for this long.
+    /// Cuts network links with `cut`, and heals the network after `time` at the latest.
     pub(super) fn cut(&mut self, time: u64, cut: impl FnOnce(&mut Network)) {
         cut(&mut self.fleet.wires.network);
         self.trouble(time);
@@ -161,7 +162,8 @@ impl Workload for ImportWorld {
 }
 
 impl Waiting for ImportWorld {
-    /// The operator acts between any two steps of an import.
+    /// Wait conditions are evaluated after every event, so that the operator can act between any two steps of
+    /// an import.
     const LOOK_INTERVAL: u64 = 0;
 
     fn scheduler(&self) -> Option<&Scheduler> {

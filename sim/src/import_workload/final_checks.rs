@@ -1,4 +1,9 @@
 //! How a run ends: the operator follows the runbook, or another cluster takes the source's place.
+//!
+//! A live import replicates a running cluster (the "source") into a new one (the "copy"). To finish, it makes
+//! the source reject writes with a CORRUPT alarm (the "fence"), and then the copy starts to accept writes
+//! (the "switch"). Afterwards the copy keeps watching the source, where clients may still renew leases.
+//! `force-end-watch` ends that.
 
 use bytes::Bytes;
 use quorra_core::identity::ClusterId;
@@ -14,7 +19,7 @@ use crate::check::{Rule, Verdict, Violation};
 use crate::fleet::waiting::Waiting;
 use crate::tasks::Node;
 
-/// What answers at the source's addresses afterwards.
+/// What runs at the source's addresses once the source has been replaced.
 #[derive(Clone, Copy, Debug)]
 enum Replacement {
     Wiped,
@@ -87,7 +92,8 @@ impl ImportWorld {
             if let Some(phase @ (Phase::Finished | Phase::Aborted)) = view.phase {
                 return Ok(phase);
             }
-            // The fence of an import that was deleted.
+            // An alarm that is not this import's is the fence of a deleted import. The operator must disarm
+            // it.
             let is_orphan = |id: &u64| view.fences.is_some_and(|own| !own.contains(*id));
             if self.checker.source().alarms.keys().any(is_orphan) {
                 self.perform(async |it| disarm(&it, SOURCE).await).await?;
@@ -103,7 +109,8 @@ impl ImportWorld {
     async fn check_slipped_writes(&mut self) -> Verdict {
         let status = self.command("status").await?;
         let (source, switch) = (self.checker.source(), self.copy_view().switch_revision);
-        // A key that was deleted and compacted cannot be named.
+        // The status must list the keys written at the source after the switch, but cannot list one that was
+        // deleted and compacted since.
         let exists = |key: &&Bytes| source.keys.iter().any(|pair| pair.key == **key);
         let mut slipped =
             self.checker.written.range(switch + 1..).map(|(_, key)| key).filter(exists);
@@ -138,7 +145,7 @@ impl ImportWorld {
         self.wait(TTL_MAX * SECOND).await
     }
 
-    /// The import must neither copy nor fence what has taken the source's place.
+    /// Replaces the source with another cluster, which the import must neither copy nor fence.
     pub(super) async fn replace_source(&mut self, backup: Bytes) -> Verdict {
         use Replacement::*;
         self.remove_import(RIVAL..MACHINES);
@@ -182,8 +189,10 @@ impl ImportWorld {
         if phase == "finished" { Ok(()) } else { self.check_not_ready().await }
     }
 
-    /// Unseen by the import, the new cluster passes the copy's revision. Then it is compacted, or it
-    /// passes the source's Raft index as well, so that only its keys tell it from the source.
+    /// Writes to the source's replacement, while the import is cut off, until it passes the copy's revision.
+    ///
+    /// Then the replacement is compacted or, if `passes_log`, also passes the old source's Raft index, so
+    /// that only its keys distinguish it from the old source.
     async fn outgrow_copy(&mut self, passes_log: bool) -> Verdict {
         self.separate(if passes_log { PATIENCE / 2 } else { BOUND });
         let (wanted, entries) = (self.checker.source().revision, self.checker.source().applied);
@@ -196,7 +205,7 @@ impl ImportWorld {
             if !passes_log {
                 return compact(&source).await.map(drop);
             }
-            // Each of these takes an entry, but no revision.
+            // Deleting an absent key adds a log entry, but no revision.
             let request = DeleteRangeRequest { key: "none".into(), ..Default::default() };
             for _ in 0..entries {
                 source.ask::<()>("KV/DeleteRange", request.clone()).await?;

@@ -1,4 +1,7 @@
 //! Runs the production driver of an import on a member's node, with simulated connections and madsim's clock.
+//!
+//! The driver is the task that reads from the source (the cluster being imported) on behalf of a member of
+//! the new cluster. The member sends it jobs, which report the import's state, and gets the next step back.
 
 use std::time::Duration;
 
@@ -22,7 +25,7 @@ use crate::tasks::{self, Node};
 
 pub(super) type Jobs = Inbox<(JobId, Box<ImportReport>)>;
 
-/// A member's `--import-*` flags, and what they lead to.
+/// A member's `--import-*` flags, and the kind of source that they point to.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Flags {
     pub(super) endpoints: usize,

@@ -1,4 +1,6 @@
 //! Calls that raise or remove a fence can fail, with or without having taken effect.
+//!
+//! A fence is the CORRUPT alarm with which a live import makes its source cluster reject writes.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +16,8 @@ pub(super) enum Loss {
     Response,
 }
 
-/// Losses are so far apart that a retry meets every time limit, so they excuse nothing.
+/// Decides which calls fail. Failures are so far apart that a retry still meets the checker's time limits, so
+/// those limits are not extended.
 #[derive(Default)]
 pub(super) struct Losses {
     pub(super) per_mille: u64,
@@ -29,7 +32,8 @@ impl Losses {
             return None;
         }
         *spared_until = now + 2 * BOUND;
-        // Most losses leave the source fenced.
+        // Mostly lose the response when a fence is raised, and the request when it is removed. Both leave the
+        // source fenced although the caller got an error.
         let loses_response =
             chance.per_mille(if action == AlarmAction::ACTIVATE { 750 } else { 250 });
         Some(if loses_response { Loss::Response } else { Loss::Request })

@@ -1,7 +1,11 @@
 //! The import workload: a live import between clusters of whole servers, with its production driver.
 //!
-//! The source is a cluster of the same servers. Under a CORRUPT alarm they behave as etcd does: they reject
-//! writes and revocations, and still serve reads, keep-alives and changes of users.
+//! A live import replicates a running cluster (the "source") into a new one (the "copy"). To finish, it makes
+//! the source reject writes with a CORRUPT alarm (the "fence"), and then the copy starts to accept writes
+//! (the "switch"). The driver is the task that calls the source on behalf of a member of the copy.
+//!
+//! Here the source consists of Quorra servers too. Under a CORRUPT alarm they behave as etcd does: they
+//! reject writes and revocations, and still serve reads, keep-alives and changes of users.
 //!
 //! | module | job |
 //! | --- | --- |
@@ -54,12 +58,12 @@ const SOURCE: usize = 0;
 const COPY: usize = 3;
 const RIVAL: usize = 6;
 const MACHINES: usize = 7;
-/// The place of the clients and the operator, which reach every machine.
+/// The "console": the network location of the clients and the operator, which reaches every machine.
 const CONSOLE: usize = MACHINES;
 
 /// Numbers the clusters of a run. A cluster that is deployed again gets a new number.
 type Deployment = usize;
-/// The first source.
+/// The source that the run began with, as opposed to a cluster that later replaces it.
 const ORIGINAL: Deployment = 0;
 
 /// Two or three clusters, their operator and their clients.
@@ -70,7 +74,7 @@ pub(crate) struct ImportWorld {
     import_flags: [Option<Flags>; MACHINES],
     /// The import's driver on each machine that runs one.
     importers: BTreeMap<usize, (Node, Jobs)>,
-    /// How many answers of those drivers have reached their members.
+    /// How many job results of the import drivers have reached their members.
     driver_turns: u64,
     /// The longest delay of a driver's response. In production the driver has its own thread, so commands
     /// can be applied between its turns.
@@ -80,14 +84,14 @@ pub(crate) struct ImportWorld {
     copy: Range<usize>,
     /// The copy has the source's cluster ID, as it does with the same peer URLs and token.
     shares_cluster_id: bool,
-    /// The source lacks what etcd 3.4 lacks.
+    /// The source imitates etcd 3.4: it has no `AuthStatus`, and no header in its responses to `Alarm`.
     is_source_old: bool,
     troubled_until: u64,
     chance: Chance,
 }
 
 impl ImportWorld {
-    /// The world of a seed, changed as the case says.
+    /// Creates the simulation for `seed`. `case` overrides some of the seed's random choices.
     pub(crate) fn of_case(seed: u64, case: &Case, trace: Trace) -> Self {
         let mut aside = Chance::new(!seed);
         let (mut swarm, mut chance) = case.draw(seed, |swarm| adapt(swarm, &mut aside));
@@ -113,7 +117,8 @@ impl ImportWorld {
 
     /// Runs up to the first rule that breaks. Must be madsim's main task.
     pub(crate) async fn run(&mut self) -> Verdict {
-        // Each new cluster rises to the current format level by itself.
+        // New clusters reach the current format level without `upgrade finalize`, so tell the checker to
+        // allow that.
         self.fleet.versions.request_finalization();
         self.fleet.tick_every(25 * MILLISECOND);
         self.set_up().await?;
@@ -162,13 +167,14 @@ impl ImportWorld {
         self.source.clone().chain(self.copy.clone()).collect()
     }
 
-    /// Records a step that also belongs in the brief trace.
+    /// Records `text` in the full trace, and in the summary that `--brief` prints.
     fn note(&mut self, text: &str) {
         self.fleet.note(Kind::Phase, text);
     }
 }
 
-/// Makes a swarm fit this world. The import's time limits assume a usable network and usable disks.
+/// Adapts the seed's random configuration to this workload. The import's time limits assume a usable network
+/// and usable disks.
 fn adapt(swarm: &mut Swarm, chance: &mut Chance) {
     let ms = Duration::from_millis;
     swarm.voters = chance.pick(&[1, 3]);

@@ -1,4 +1,8 @@
 //! The operator, who sets the import up and then acts without regard to its phase.
+//!
+//! A live import replicates a running cluster (the "source") into a new one (the "copy"). To finish, it makes
+//! the source reject writes with a CORRUPT alarm (the "fence"), and then the copy starts to accept writes
+//! (the "switch").
 
 use std::ops::Range;
 
@@ -25,8 +29,11 @@ pub(super) const SOURCE_ID: ClusterId = ClusterId(0xe7cd);
 const COPY_ID: ClusterId = ClusterId(0xc0b1);
 /// A key that the source has from the start.
 const CONFIGURATION: Bytes = Bytes::from_static(b"configuration");
-/// The source's log begins with this many entries that made no revision. An import cannot recognize a
-/// restored source that has made more of them unseen, and is compacted beyond the copy.
+/// The source's log begins with this many entries that create no revision.
+///
+/// They keep its Raft index ahead of that of a source restored from a backup. An import cannot detect the
+/// restore if the restored source has made more such entries unobserved, and is compacted beyond the copy's
+/// revision.
 const AGE: usize = 120;
 /// How long anything may take without faults.
 pub(super) const PATIENCE: u64 = 60 * SECOND;
@@ -102,7 +109,8 @@ impl ImportWorld {
             let delete = |_| source.stream("etcdserverpb.KV/DeleteRange", &nothing);
             for _ in 0..AGE / 20 {
                 for response in Vec::from_iter((0..20).map(delete)) {
-                    // A follower that gets a snapshot lets a write time out, although it is in the log.
+                    // Errors are ignored: a follower that installs a snapshot lets a write time out although
+                    // it is in the log.
                     _ = response.pop().await;
                 }
             }
@@ -127,7 +135,7 @@ impl ImportWorld {
         Err(Rule::Completes.broken(&format!("{what} fails")))
     }
 
-    /// A snapshot of the source, which lacks the write that follows it.
+    /// Saves a snapshot of the source, and then writes a key so that the snapshot is outdated.
     pub(super) async fn save_backup(&mut self) -> Result<Bytes, Violation> {
         self.wait(SECOND).await?;
         self.repeat("the backup of the source", async |dialer| {
@@ -168,7 +176,8 @@ impl ImportWorld {
         Ok(())
     }
 
-    /// For some time one member lacks the flags, while another is unreachable and so delays the import.
+    /// For some time one member of the copy runs without the `--import-*` flags, while another is unreachable
+    /// and so delays the import.
     async fn forget_flags(&mut self) -> Verdict {
         self.note(&format!("m{COPY} starts without the import's flags"));
         self.set_flags(COPY, None);
@@ -306,7 +315,7 @@ pub(super) async fn command(dialer: &Dialer, at: usize, action: &str) -> Option<
     Some(status)
 }
 
-/// `etcdctl alarm disarm`, and a write that tries to slip through.
+/// Removes the source's fences as `etcdctl alarm disarm` does, and tries to write before one is raised again.
 pub(super) async fn disarm(dialer: &Dialer, at: usize) -> Option<()> {
     let source = dialer.open(at);
     let listed: AlarmResponse = source.ask("Maintenance/Alarm", AlarmRequest::default()).await?;
@@ -322,7 +331,7 @@ pub(super) async fn disarm(dialer: &Dialer, at: usize) -> Option<()> {
     Some(())
 }
 
-/// Compacts at a new revision.
+/// Writes a key, and compacts at the revision of that write.
 pub(super) async fn compact(channel: &Channel) -> Option<i64> {
     let request = PutRequest { key: "compacted".into(), ..Default::default() };
     let revision = channel.ask::<PutResponse>("KV/Put", request).await?.header?.revision;

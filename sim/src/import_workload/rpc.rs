@@ -2,6 +2,9 @@
 //!
 //! A task leaves its request in a mailbox, and the world sends it. An importer's request can be held back for
 //! seconds, as a proxy or an overloaded server does. It still arrives if its sender has given up or was killed.
+//!
+//! The "world" is the simulation's main task. An importer is the task that copies a source cluster into a new
+//! one, the "copy". It makes the source reject writes with a CORRUPT alarm, the "fence".
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -43,7 +46,7 @@ const LOG_IN_AGAIN: [&str; 3] =
 
 /// What a task tells the world.
 pub(super) enum Report {
-    /// The result of a job, for a machine in an incarnation.
+    /// An importer's result for a job, with the machine and the start (incarnation) that requested it.
     Job(usize, u64, JobId, ImportNext),
     Logged(usize, String),
     /// Whether a machine now has a file with the copy at this revision.
@@ -117,7 +120,7 @@ impl Dialer {
         lock(&self.mail).1.push(report);
     }
 
-    /// A connection to a machine, which is opened by its first call and never again.
+    /// A connection to machine `to`. The first call opens it, and it does not reconnect if it breaks.
     pub(super) fn open(&self, to: usize) -> Channel {
         let route = Route { from: self.place, to, wire: OnceLock::new(), reached: OnceLock::new() };
         Channel {
@@ -308,7 +311,8 @@ pub(super) struct Calls {
     pub(super) losses: Losses,
     /// When a request was last held back.
     pub(super) delayed_at: u64,
-    /// The members that were asked to change an alarm, until the world takes note.
+    /// The machines that were asked to change an alarm. The world drains this list, to explain their alarm
+    /// warnings.
     pub(super) alarmed: Vec<usize>,
     /// How many requests importers have sent.
     pub(super) importer_requests: u64,

@@ -29,7 +29,7 @@ fn run(script: impl AsyncFnOnce(&mut ImportWorld) -> Verdict) {
     assert_eq!(verdict.map_err(|it| it.0), Ok(()));
 }
 
-/// Acquires the lock at the source, and renews its lease there every second.
+/// Acquires the lock at the source (the cluster being imported), and renews its lease there every second.
 async fn hold_lock(dialer: Dialer) -> Option<()> {
     let source = dialer.open(SOURCE);
     let grant = LeaseGrantRequest { id: LEASE, ttl: TTL_MAX.cast_signed() };

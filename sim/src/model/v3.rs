@@ -254,7 +254,7 @@ impl Model {
 
     fn perform(&mut self, op: &Op, step: &mut Step) -> Result<Answer, Error> {
         match op {
-            // Every check is made on the state before the transaction (etcd).
+            // As in etcd, the revision is validated against the state before the transaction.
             Op::Range(range) if range.revision >= step.coming => Err(Error::FutureRevision),
             Op::Range(range) => self.range_at(range, step.revision()).map(Answer::Range),
             Op::Put(put) => self.put(put, step),

@@ -1,12 +1,16 @@
-//! The opposite of `one_store`: a cluster with a quorum of intact members, which the operator has not
-//! replaced, serves.
+//! Checks that a cluster keeps serving if it has a quorum of intact members, and the operator has not
+//! replaced it.
 //!
-//! The manual names the exceptions, and each needs another cluster that has just been running:
+//! A history is a cluster's lineage since its bootstrap, restore or forced start. A member that meets another
+//! history may stop serving clients, temporarily (it "pauses") or for good (it "yields"). `one_store` checks
+//! that this happens when it must, and this module that it happens only when it may.
 //!
-//! - One with the same cluster ID, to which a member of this one belongs or belonged, has a quorum. Then this
-//!   one is made of wiped or restored hosts, or one of two quorums has to pause.
-//! - Such a cluster has more writes, and both began empty.
-//! - This cluster has never been written to, and the other one has keys.
+//! The manual allows a pause only if another cluster has just been running, and one of these holds:
+//!
+//! - The other cluster has the same cluster ID, lists or has removed a member of this cluster, and has a
+//!   quorum. Then this cluster is made of wiped or restored hosts, or one of two quorums has to pause.
+//! - The same, but instead of a quorum the other cluster has more writes, and both began empty.
+//! - This cluster has never been written to, and the other cluster has keys.
 
 use std::collections::BTreeMap;
 
@@ -18,12 +22,13 @@ use super::{MACHINES, OperatorWorld, SECOND};
 use crate::check::{Rule, Verdict};
 
 const INTERVAL: u64 = SECOND / 20;
-/// The time in which a dead peer's connections end, and its last announcement expires.
+/// How long a pause may outlast the other cluster: a dead peer's connections must end, and what it last
+/// announced about its history must expire.
 const AFTERMATH: u64 = 15 * SECOND;
 
 #[derive(Debug, Default)]
 pub(super) struct Availability {
-    /// The history that each forced one has replaced.
+    /// For each history that `--force-new-cluster` has created, the history that it replaced.
     parents: BTreeMap<HistoryId, HistoryId>,
     excused_until: [u64; MACHINES],
     next_check: u64,

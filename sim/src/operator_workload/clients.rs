@@ -54,7 +54,7 @@ impl OperatorWorld {
 async fn call_forever(link: Link, writes: bool, pause_max: Duration, mut chance: Chance) {
     loop {
         madsim::time::sleep(chance.time(Duration::ZERO, pause_max)).await;
-        // Most machines are down most of the time, and refuse at once.
+        // Try the machines in turn: most are down most of the time, and refuse the connection at once.
         let first = chance.index(MACHINES);
         for at in (first..first + MACHINES).map(|at| at % MACHINES) {
             let (url, sent) = (client_url(at), tasks::now());

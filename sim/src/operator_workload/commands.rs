@@ -147,7 +147,8 @@ impl OperatorWorld {
         Err(Rule::WholeJob.broken(&format!("command {run} reports success, but {undone}")))
     }
 
-    /// Checks a request before it is sent. It counts even if the cluster would refuse it.
+    /// Checks that a request removes or promotes only an intended member. A wrong request breaks the rule
+    /// even if the cluster would refuse it.
     pub(super) fn check_request(&mut self, request: &Request) -> Verdict {
         let message = request.call.body.get(PREFIX_BYTES..).unwrap_or_default();
         let (id, removes) = match request.call.target.as_str() {

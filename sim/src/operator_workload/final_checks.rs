@@ -14,7 +14,7 @@ use crate::world::{World, processes};
 
 /// The time for one procedure, including restarts by the supervisor.
 const PATIENCE: u64 = 90 * SECOND;
-/// Each step fixes one machine, or retires some.
+/// The limit on the steps of `complete_cluster`. Each makes one machine a voter, or retires some.
 const STEPS_MAX: usize = 2 * MACHINES;
 
 /// A member, as the leader lists it.
@@ -33,7 +33,7 @@ impl OperatorWorld {
         self.fleet.wires.probe_all();
         (0..self.runs.len()).for_each(|run| self.interrupt(run));
         self.services.iter_mut().for_each(|it| it.history_flags = HistoryFlags::default());
-        // Every directory gets the chance to meet every other one.
+        // Start every machine that has data, so that members of diverged clusters can detect each other.
         for at in 0..MACHINES {
             if self.services[at].id.is_some() {
                 self.enable(at, SECOND);
@@ -62,7 +62,7 @@ impl OperatorWorld {
             })?;
             self.recover_from_disaster().await?;
         }
-        // The writes of the histories that the operator has given up are lost.
+        // If clusters have diverged, the operator has kept only one, so only writes from now on must survive.
         let kept_from = if self.ledger.has_split { self.fleet.now } else { 0 };
         self.complete_cluster().await?;
         self.check_end(kept_from).await
@@ -116,7 +116,8 @@ impl OperatorWorld {
         Ok(())
     }
 
-    /// Forces a new cluster on a member while all are stopped. It refuses if its log does not list it.
+    /// Starts a member with `--force-new-cluster` while all are stopped. The start fails if the member is not
+    /// in its own member list.
     async fn force(&mut self, at: usize) -> Verdict {
         // Start without the flag first, so that the forced start is not taken for a flag that was left on.
         for forces in [false, true] {
@@ -180,7 +181,7 @@ impl OperatorWorld {
     }
 
     async fn retire(&mut self, machines: &[usize]) -> Verdict {
-        // A learner that was promoted in the meantime would change the quorum.
+        // Stop the learners first: one that was promoted during the command would change the quorum.
         for learner in self.listed().iter().filter(|it| it.is_learner) {
             self.disable(learner.at);
         }
@@ -225,7 +226,8 @@ impl OperatorWorld {
         }
     }
 
-    /// Every member catches up, and no directory has lost a write.
+    /// Checks that every member catches up and has all writes acknowledged since time `kept_from`, and that
+    /// no directory has lost a write.
     async fn check_end(&mut self, kept_from: u64) -> Verdict {
         let time = self.fleet.now;
         self.require_writes().await?;

@@ -1,4 +1,4 @@
-//! The operator's commands, and which members each of them means.
+//! The operator's commands, and which members each of them is intended to affect.
 
 /// A run of `quorractl`.
 #[derive(Clone, Debug)]
@@ -22,7 +22,7 @@ pub(crate) enum Naming {
     Names,
     /// Those that leave, as `NAME=PEER_URL`.
     Pairs,
-    /// Those that stay.
+    /// The command lists the machines that stay, and all others leave.
     Keep,
 }
 
@@ -33,12 +33,12 @@ impl Naming {
     }
 }
 
-/// What a task is meant to do.
+/// Which members a simulated task may remove or promote. Its requests are checked against this.
 #[derive(Debug)]
 pub(crate) enum Intent {
     /// It removes and promotes no member.
     Nothing,
-    /// It replaces the former member of this machine.
+    /// The task starts this machine, and may replace the member that ran there before its disk was wiped.
     Rejoin(usize),
     Command(Command),
 }

@@ -1,7 +1,9 @@
-//! When a restored member may accept a history that had begun before its restore.
+//! Checks when a restored member may join a history that had begun before the member was restored.
 //!
-//! That is right for the last host of a slow restore, and wrong if the history lives only on hosts that the
-//! restore has missed. So a quorum must have run that history since, unless the operator has named it.
+//! A history is a cluster's lineage since its bootstrap, restore or forced start. Joining an older one is
+//! right for the last host of a slow restore, whose peers have already started. It is wrong if that history
+//! survives only on hosts that the restore has missed. So a quorum must have run the history since the
+//! member's restore, unless the operator has named it with `--join-history`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +14,7 @@ use quorra_core::replica::Replica;
 use super::{MACHINES, SECOND};
 use crate::check::{Rule, Verdict};
 
-/// For so long after a member's last turn, its peers can still receive its messages.
+/// For this long after a member last ran, its peers can still receive its messages.
 pub(super) const AFTERMATH: u64 = 7 * SECOND;
 
 #[derive(Debug, Default)]
@@ -21,7 +23,8 @@ pub(super) struct LateRestores {
     restored: [Option<u64>; MACHINES],
     /// When each history was first seen, and all sets of voters that it has had.
     histories: BTreeMap<HistoryId, (u64, BTreeSet<BTreeSet<MemberId>>)>,
-    /// When each member last ran in a history. An empty directory has none, and can count for any.
+    /// When each member last ran in each history. A member with an empty directory is listed under `None`,
+    /// and counts toward the quorum of any history.
     last_turns: BTreeMap<(MemberId, Option<HistoryId>), u64>,
 }
 

@@ -1,9 +1,10 @@
 //! The ground truth: which writes exist, and which of them each data directory has applied.
 //!
 //! Every write has a key of its own and nothing is compacted, so a state is a sequence of writes. All
-//! sequences must form a tree: a bootstrap adds a root, and a restore or a forced start adds a branch.
-//! Histories have mixed if a directory's sequence changes, if a write follows two different ones, or if a
-//! directory from before a restore or a forced start shares a later write with the result of that.
+//! sequences must form a tree: a bootstrap adds a root, and a restore or a forced start adds a branch. Each
+//! root or branch is a "history". Histories have mixed, which is a bug, if a directory's sequence changes, if
+//! a write follows two different ones, or if a directory from before a restore or a forced start shares a
+//! later write with the restored or forced directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -21,7 +22,8 @@ use crate::fleet::machine::address_of;
 /// Names a write: the time at which a client sent it, which is also its key.
 pub(super) type WriteId = u64;
 
-/// Set in the ID of a write of any other client. The rest is its position.
+/// This bit marks the ID of a write whose key is not a time, because another kind of client sent it. The
+/// other bits are the write's position in the sequence.
 const FOREIGN: WriteId = 1 << 63;
 
 pub(super) fn key_of(write: WriteId) -> Bytes {
@@ -52,7 +54,7 @@ struct Applied {
     follows: Option<WriteId>,
     /// Of the directories that applied it, the earliest [`Directory::since`], and that machine.
     oldest: Option<(u64, usize)>,
-    /// The same for the latest [`Directory::branched`].
+    /// Of the directories that applied it, the latest [`Directory::branched`], and that machine.
     newest: Option<(u64, usize)>,
 }
 
@@ -87,9 +89,10 @@ pub(super) struct Member {
 pub(super) struct Ledger {
     applied: BTreeMap<WriteId, Applied>,
     acknowledged: BTreeSet<WriteId>,
-    /// The machines whose newest writes cannot be read yet, because a long one is unfinished.
+    /// The machines whose newest writes cannot be read yet, because a long write is only partly applied.
     blocked: [bool; MACHINES],
-    /// The revisions of writes that were acknowledged meanwhile. They are checked when they appear.
+    /// The revisions of writes that were acknowledged while a machine was `blocked`. Each is checked once it
+    /// shows up in a state.
     unchecked: BTreeMap<WriteId, i64>,
     /// When each state was first restored, by its last write.
     restores: BTreeMap<Option<WriteId>, u64>,
@@ -108,7 +111,7 @@ impl Ledger {
         self.directories[at].writes.len()
     }
 
-    /// Whether each has applied a write that the other can never have.
+    /// Whether two machines have diverged: they have applied different writes at the same position.
     pub(super) fn are_split(&self, one: usize, other: usize) -> bool {
         let [one, other] = [one, other].map(|at| &self.directories[at].writes);
         one.len().min(other.len()).checked_sub(1).is_some_and(|last| one[last] != other[last])
@@ -166,7 +169,8 @@ impl Ledger {
         self.branched(at, began);
     }
 
-    /// An empty member begins its first start. It must not bootstrap beside the data of `guarded`.
+    /// Records, at an empty member's first start, which machines in `guarded` hold data. While they do, the
+    /// member must not bootstrap a new cluster.
     pub(super) fn deciding(&mut self, at: usize, guarded: &[usize]) {
         let holders = guarded.iter().filter(|other| self.writes_held(**other) > 0);
         let holders = holders.filter_map(|other| Some((*other, self.directories[*other].since?)));
@@ -196,7 +200,8 @@ impl Ledger {
         if count < *seen {
             return Err(self.replaced(at, count));
         }
-        // A write has one predecessor, so the last one that was seen stands for all before it.
+        // Each write has only one predecessor, so rechecking the last write seen also covers all earlier
+        // ones.
         for position in seen.saturating_sub(1)..count {
             let write = write_in(state, position);
             match (self.directories[at].writes.get(position), write) {
@@ -238,7 +243,7 @@ impl Ledger {
         }
     }
 
-    /// A directory no longer holds the write that it had applied at this position.
+    /// The violation for a directory that no longer holds the write that it had applied at `position`.
     fn replaced(&self, at: usize, position: usize) -> Violation {
         let writes = &self.directories[at].writes;
         let is_elsewhere = |(other, directory): (usize, &Directory)| {
@@ -282,7 +287,8 @@ impl Ledger {
         })
     }
 
-    /// A machine that has started empty beside a member's data must have joined an existing cluster.
+    /// If a listed peer held data when this machine started empty, the machine must have joined an existing
+    /// cluster. So another member must already have applied its first write.
     fn check_first_write(&self, at: usize, write: WriteId) -> Verdict {
         let mut listed = self.directories[at].listed_with_data.iter();
         let holder = listed.find(|(other, since)| self.directories[*other].since == Some(*since));
@@ -305,7 +311,7 @@ impl Ledger {
         })
     }
 
-    /// A member has served a read or a snapshot at this revision.
+    /// Checks that a member that has served a read at `revision` had all writes from before it was added.
     pub(super) fn check_served(&self, id: MemberId, revision: i64) -> Verdict {
         let Some(Member { machine, joined_after, .. }) = self.members.get(&id) else {
             return Ok(());

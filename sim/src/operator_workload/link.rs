@@ -1,8 +1,8 @@
 //! How a task reaches the members: each call gets a simulated connection of its own.
 //!
-//! A task leaves its request in a mailbox and waits. The fleet sends the bytes, and wakes the task with
-//! the response. If the task times out or is killed, the connection is closed, and what was already
-//! written can still arrive. A new procedure needs only a [`Link`], and a node to run on.
+//! A task leaves its request in a mailbox and waits. The simulator's main task sends the bytes, and wakes the
+//! task with the response. If the task times out or is killed, the connection is closed, and what was already
+//! written can still arrive. A new procedure needs only a [`Link`], and a madsim node to run on.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

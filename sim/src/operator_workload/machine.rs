@@ -1,4 +1,7 @@
 //! How the operator starts, stops and wipes a machine, and what the ledger learns from a start.
+//!
+//! The ledger is the checker's record of the writes that each data directory has applied. A service is a
+//! machine's server process under a supervisor, as with systemd.
 
 use quorra_core::replica::Bootstrap;
 use quorra_net::procedures::Newcomer;
@@ -22,14 +25,15 @@ impl OperatorWorld {
         machines.iter().map(|at| (self.fleet.machines[*at].flags.name.clone(), *at)).collect()
     }
 
-    /// The machines in the leader's member list, or the wanted ones if there is no leader.
+    /// The machines in the leader's member list, or those that the operator wants in the cluster if there is
+    /// no leader.
     pub(super) fn member_machines(&self) -> Vec<usize> {
         let Some((_, leader)) = self.leader() else { return self.wanted.clone() };
         let members = leader.membership().members.values();
         members.filter_map(|member| Some(address_of(&member.peer_urls[0])?.0)).collect()
     }
 
-    /// The machine's initial flags.
+    /// The flags that the machine uses if its data directory is empty, such as `--initial-cluster`.
     pub(crate) fn newcomer(&self, at: usize) -> Newcomer {
         let Service { listing, is_neighbor, .. } = &self.services[at];
         let with_own = |mut machines: Vec<usize>| {
@@ -90,7 +94,8 @@ impl OperatorWorld {
         Ok(())
     }
 
-    /// This directory is no longer the machine's.
+    /// Checks the data directory that a machine is giving up (`old`), and drops all that is recorded about
+    /// it.
     fn forget_directory(&mut self, at: usize, old: Disk) -> Verdict {
         self.check_export(at, old)?;
         self.late_restores.replace(at, None);
@@ -175,7 +180,8 @@ impl OperatorWorld {
                 let service = &mut self.services[at];
                 service.seen = 0;
                 let history = self.fleet.machines[at].replica().and_then(|it| it.state().history());
-                // A member that crashes before it has stored its record counts as forced again.
+                // A member that crashes before it has written `member/history` reports the forced start
+                // again. So an unchanged history ID does not count as another new cluster.
                 if is_forced && (history.is_none() || history.map(|it| it.id) != service.history) {
                     self.ledger.branched(at, self.fleet.now);
                     self.availability.forced(history.map(|it| it.id), service.history);

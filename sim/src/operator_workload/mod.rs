@@ -1,8 +1,8 @@
-//! The operator workload: an operator who runs the production procedures on the fleet.
+//! The operator workload: an operator who runs the production procedures on simulated machines (the fleet).
 //!
-//! Clusters are wiped, cloned,
-//! forced and restored, so several histories can exist at once. The `ledger` follows them by the
-//! writes that each data directory has applied, and never by an ID that the product reports.
+//! Clusters are wiped, cloned, forced and restored, so several histories (cluster lineages, each with its own
+//! Raft log) can exist at once. The `ledger` follows them by the writes that each data directory has applied,
+//! and never by an ID that the product reports.
 //!
 //! Start, rejoin, replace and retire are `quorra_net::procedures`, and reach the members through a `link`,
 //! as the clients do. The fleet runs the starts. The others are madsim tasks, on a node for each machine and
@@ -66,7 +66,7 @@ const CONSOLE: usize = MACHINES;
 /// The place of the clients, which reach every machine.
 const CLIENTS: usize = MACHINES + 1;
 
-/// The longest time without an event, and so the longest delay of a task's timer.
+/// The longest time without an event. Tasks' timers fire only at events, so they are at most this late.
 const TICK: u64 = 10 * MILLISECOND;
 
 /// A restore counts as under way until its cluster has applied so many entries.
@@ -115,22 +115,22 @@ pub(crate) struct OperatorWorld {
     meetings: Meetings,
     late_restores: LateRestores,
     availability: Availability,
-    /// The operator has used `--overrule-history`.
+    /// The operator has used `--overrule-history`, which reverses the members' choice between two histories.
     has_overruled: bool,
     /// The newest snapshot that a client has saved.
     snapshot: Option<bytes::Bytes>,
-    /// The newest incarnation. As in production, it follows the wall clock.
+    /// The highest incarnation (the number of a start) so far. As in production, it follows the wall clock.
     incarnation: u64,
     /// The operator has asked to finalize the upgrade.
     is_finalizing: bool,
     /// Until then, bytes may be on their way over a slow link.
     delayed_until: u64,
-    /// The ledger follows every write, which it cannot do across a compaction.
+    /// Whether the ledger tracks every write. That is only possible if nothing is compacted.
     pub(crate) follows_writes: bool,
 }
 
 impl OperatorWorld {
-    /// The world of a seed, changed as the case says.
+    /// Creates the simulation for `seed`. `case` overrides some of the seed's random choices.
     pub(crate) fn of_case(seed: u64, case: &Case, trace: Trace) -> Self {
         let mut aside = Chance::new(!seed);
         let (mut swarm, chance) = case.draw(seed, |swarm| adapt(swarm, &mut aside));
@@ -146,7 +146,7 @@ impl OperatorWorld {
         Self::new(swarm, deployment, trace, chance)
     }
 
-    /// Empty machines, of which the operator wants the swarm's voters in the cluster.
+    /// Creates empty machines, of which the operator wants the first `swarm.voters` in the cluster.
     pub(crate) fn new(
         mut swarm: Swarm,
         deployment: Deployment,
@@ -156,7 +156,8 @@ impl OperatorWorld {
         swarm.spares = MACHINES - swarm.voters;
         let mut fleet = Fleet::new(swarm, vec![65_536], trace, chance);
         fleet.client_places = 1;
-        // The operator chooses the versions, so `upgrades` checks when they are finalized.
+        // Turn off the fleet's check for unrequested finalization. Here the operator chooses the versions,
+        // and `upgrades` has its own check.
         fleet.versions.request_finalization();
         fleet.tick_every(TICK);
         let version = if deployment.begins_with_previous_version {
@@ -231,7 +232,7 @@ impl OperatorWorld {
         leaders.max_by_key(|(_, replica)| replica.raft().term())
     }
 
-    /// Records a step that also belongs in the brief trace.
+    /// Records `text` in the full trace, and in the summary that `--brief` prints.
     fn note(&mut self, kind: Kind, text: String) {
         self.fleet.note(kind, &text);
     }
@@ -328,7 +329,8 @@ impl Waiting for OperatorWorld {
     }
 }
 
-/// Makes a swarm fit this world. Keys are never compacted, so that each state lists all its writes.
+/// Adapts the seed's random configuration to this workload. Keys are never compacted, so that each state
+/// lists all its writes.
 fn adapt(swarm: &mut Swarm, chance: &mut Chance) {
     let ms = Duration::from_millis;
     swarm.voters = chance.pick(&[1, 3, 3, 3, 4, 4, 5]);

@@ -1,4 +1,5 @@
-//! Unrelated clusters at the addresses of this one, and the passing of hours. None of that may stop it.
+//! Starts unrelated clusters ("neighbors") at addresses that the tested cluster uses, and lets hours pass.
+//! Neither may stop the tested cluster from serving.
 
 use super::intent::Command;
 use super::settings::Listing;
@@ -8,7 +9,8 @@ use crate::check::Verdict;
 use crate::story::Kind;
 
 impl OperatorWorld {
-    /// Starts a cluster of one with another token. It keeps the machine's name, and may be restored.
+    /// Starts a single-member cluster with another `--initial-cluster-token`. The member keeps the machine's
+    /// name, and may start from a snapshot.
     pub(super) async fn start_neighbor(&mut self, at: usize) -> Verdict {
         self.wipe(at)?;
         self.note(Kind::Member(at), format!("m{at} belongs to an unrelated cluster"));
@@ -36,7 +38,8 @@ impl OperatorWorld {
         self.wipe(at)
     }
 
-    /// One initial member first runs on the stale directory of an earlier trial.
+    /// Deploys the cluster while one initial member still runs a neighbor, as if left over from a trial.
+    /// Later that machine is wiped and started properly.
     pub(super) async fn deploy_with_stale_directory(&mut self) -> Verdict {
         let stale = self.wanted.len() - 1;
         self.start_neighbor(stale).await?;
@@ -48,7 +51,7 @@ impl OperatorWorld {
         self.pause(3 * SECOND).await
     }
 
-    /// All wall clocks advance by hours, which would take too long to simulate.
+    /// Makes all wall clocks jump by hours, because simulating that time would take too long.
     pub(super) fn age(&mut self) {
         let hours = self.fleet.chance.between(1, 30);
         self.note(Kind::Phase, format!("{hours} hours pass"));

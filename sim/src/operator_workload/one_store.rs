@@ -1,10 +1,12 @@
 //! The client's rule: a client that uses all endpoints sees one store.
 //!
-//! Two machines are *split* if each has applied a write that the other lacks. A client that is served by
-//! one, then by the other and then by the first again has seen something that no linearizable store does.
-//! That is excused only until one of them has given way, for at most five seconds of contact, and where the
-//! manual lets both serve.
-//! An operator who overrules a decision, forces, restores or wipes starts the five seconds again.
+//! Two machines are *split* if each has applied a write that the other lacks. A client that is served by one,
+//! then by the other and then by the first again has seen something that no linearizable store does.
+//!
+//! Split machines belong to different histories (lineages since a bootstrap, restore or forced start). Within
+//! five seconds of network contact, they must decide which one "gives way" and stops serving clients, unless
+//! the manual lets both serve. The five seconds start again when an operator overrules that decision, forces
+//! a new cluster, restores or wipes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,17 +21,17 @@ const GRACE: u64 = 5 * SECOND;
 /// A contact shorter than this may fall between two connection attempts, and go unnoticed.
 const REDIAL: u64 = 3 * SECOND / 2;
 
-/// Two data directories, of which at least one lists the other's machine.
+/// The contact between two split machines, of which at least one has the other in its member list.
 #[derive(Debug, Default)]
 struct Meeting {
     /// For how long they have been in contact without a break, and in all.
     current: u64,
     total: u64,
-    /// When the grace time ended.
+    /// From when on only one of the two may serve: one has given way, or `GRACE` has run out.
     due: Option<u64>,
     /// The order in which the two have served clients since `due`, without consecutive repeats.
     served: Vec<usize>,
-    /// The decision must be remembered when the contact ends.
+    /// The machine that has given way must not serve again when the contact ends.
     lasts: bool,
 }
 
@@ -37,7 +39,7 @@ struct Meeting {
 pub(super) struct Meetings(BTreeMap<[usize; 2], Meeting>);
 
 impl Meetings {
-    /// The machine has another history from now on.
+    /// Forgets a machine's contacts, because it has another history from now on.
     pub(super) fn forget(&mut self, at: usize) {
         self.0.retain(|pair, _| !pair.contains(&at));
     }
@@ -53,7 +55,7 @@ enum Promise {
 }
 
 impl OperatorWorld {
-    /// Counts one tick of contact.
+    /// Adds one tick to the contact time of each split pair, and sets `due` when the rule begins to apply.
     pub(super) fn follow_meetings(&mut self) {
         if !self.ledger.has_split {
             return;
@@ -71,7 +73,8 @@ impl OperatorWorld {
             meeting.current += TICK;
             meeting.total += if meeting.current > REDIAL { TICK } else { 0 };
             let mut processes = pair.iter().flat_map(|at| &self.fleet.machines[*at].process);
-            // At first, a pause can also be due to a third history.
+            // Early in a contact, a member may have stopped serving because of a third history. That decides
+            // nothing for this pair.
             let histories = BTreeSet::from_iter(self.services.iter().filter_map(|it| it.history));
             let is_decided = (histories.len() == 2 || meeting.current > REDIAL)
                 && processes.any(|it| it.host.is_withdrawn());
@@ -82,7 +85,7 @@ impl OperatorWorld {
         }
     }
 
-    /// A machine has served a request that was sent at this time.
+    /// Records that machine `at` has served a request sent at time `sent`, and checks the rule.
     pub(super) fn check_one_store(&mut self, at: usize, sent: u64) -> Verdict {
         for (&[one, other], meeting) in
             self.meetings.0.iter_mut().filter(|(it, _)| it.contains(&at))
@@ -117,12 +120,13 @@ impl OperatorWorld {
         promise.flatten().unwrap_or(Promise::Nothing)
     }
 
-    /// What makes `loser` give way to `winner`, if anything does.
+    /// For how long `loser` must give way to `winner`. `None` if it need not.
     fn gives_way(&self, loser: usize, winner: usize) -> Option<Promise> {
         let (ours, theirs) =
             (self.fleet.machines[loser].replica()?, self.fleet.machines[winner].replica()?);
         let (own, other) = (self.services[loser].history?, self.services[winner].history?);
-        // A copy of a disk lists its original's address as its own, and never connects to it.
+        // Skip the member's own entry: on a copied disk it has the original machine's address, which the copy
+        // never connects to.
         let listed = |by: &Replica, at: usize| {
             let mut peers = by.membership().members.values().filter(|it| it.id != by.id());
             peers.find(|it| it.peer_urls.contains(&peer_url(at))).map(|it| it.id)
@@ -136,8 +140,8 @@ impl OperatorWorld {
                 .filter(|_| self.availability.descends(other, own))
                 .map(|_| Promise::Lasting);
         }
-        // Without a shared key, an incoming connection is unauthenticated, so it cannot report an
-        // operator's decision.
+        // The two have different cluster keys, so an incoming connection is unauthenticated. The loser cannot
+        // learn of an operator's `--overrule-history` from it.
         let believes_callers = ours.membership().members.len() == 1
             && own == HistoryId::of_key(key)
             && !self.has_overruled;

@@ -30,7 +30,7 @@ enum Action {
     AddNeighbor,
 }
 
-/// These keep one history, unless the flags allow a second bootstrap.
+/// These actions create no second cluster, unless the flags let a wiped member bootstrap again.
 const ROUTINE: [Action; 7] = [
     Action::DamageFile,
     Action::WipeOne,
@@ -67,7 +67,7 @@ impl OperatorWorld {
             actions.extend([Action::ResetFirst; 2]);
         }
         self.deploy().await?;
-        // Otherwise too few restores and upgrades would meet each fault.
+        // Often begin with an upgrade or a restore. Otherwise too few of them would coincide with each fault.
         let mut first =
             self.deployment.begins_with_previous_version.then_some(Action::ChangeVersion);
         if first.is_none() && self.fleet.chance.per_mille(250) {
@@ -171,7 +171,7 @@ impl OperatorWorld {
         Ok(())
     }
 
-    /// The machines that are neither wanted nor known as members.
+    /// The machines that the operator does not want in the cluster, and that have no current member.
     pub(super) fn free_machines(&self) -> Vec<usize> {
         let is_member = |at| self.ledger.current_members().any(|(_, it)| it.machine == at);
         (0..CLONE).filter(|at| !self.wanted.contains(at) && !is_member(*at)).collect()
@@ -253,7 +253,8 @@ impl OperatorWorld {
         self.in_any_order(&Command::Typo("infar1".into()), at).await
     }
 
-    /// Starts an empty machine with a member's flags and its own address, often while that restarts.
+    /// Starts an empty machine with the name and flags of `original`, but its own address. Often `original`
+    /// is down meanwhile.
     async fn start_namesake(&mut self, original: usize) -> Verdict {
         let mut listed = self.named(&self.wanted);
         if self.fleet.chance.per_mille(300) {
@@ -289,7 +290,8 @@ impl OperatorWorld {
         Ok(())
     }
 
-    /// Adds two machines, which may stay pending. The others may restart meanwhile, as pods do.
+    /// Adds up to two members, which may never start. The old members may restart meanwhile, as Kubernetes
+    /// pods do.
     async fn scale_up(&mut self) -> Verdict {
         let (old, free) = (self.wanted.clone(), self.free_machines());
         let restarts = self.fleet.chance.per_mille(400);

@@ -51,7 +51,8 @@ impl OperatorWorld {
         self.install_snapshot(at, &first, (file, Term(0)), began).map(|()| true)
     }
 
-    /// Fills an empty directory with a snapshot, whose clients have seen this term.
+    /// Fills an empty directory with a snapshot. `term` is the Raft term that clients have already seen,
+    /// below which the new cluster must not start.
     pub(crate) fn install_snapshot(
         &mut self,
         at: usize,
@@ -75,7 +76,7 @@ impl OperatorWorld {
         Ok(())
     }
 
-    /// Starts a machine to which only the `layout` of a restored directory was copied.
+    /// Starts a machine that has only the `layout` file of a restored directory. It must not bootstrap.
     pub(super) async fn start_incomplete_restore(&mut self) -> Verdict {
         self.wipe(CLONE)?;
         self.fleet.machines[CLONE].disk.establish(true);
@@ -88,8 +89,8 @@ impl OperatorWorld {
         self.wipe(CLONE)
     }
 
-    /// Restores a snapshot on a bare quorum, and later restores it again. The second restore misses a minority,
-    /// and begins with the hosts that have never run the first one's history.
+    /// Restores a snapshot on a bare quorum, and later restores it again. The second restore misses a
+    /// minority, and begins with the hosts that the first restore left out.
     pub(super) async fn restore_twice(&mut self) -> Verdict {
         let Some(file) = self.snapshot.clone() else { return Ok(()) };
         self.fleet.trace.count("repeated restores");

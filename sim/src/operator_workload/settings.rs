@@ -1,4 +1,6 @@
 //! What the operator has configured on a machine, and knows about it.
+//!
+//! A history is a cluster's lineage since its bootstrap, restore or forced start.
 
 use quorra_core::history::HistoryId;
 use quorra_core::identity::MemberId;
@@ -19,7 +21,8 @@ pub(crate) enum Listing {
     Copied(Vec<(String, usize)>),
 }
 
-/// The flags about histories. They stay in a machine's settings until the operator removes them.
+/// `--force-new-cluster`, `--overrule-history` and `--join-history`. They stay in a machine's settings until
+/// the operator removes them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HistoryFlags {
     pub(crate) forces: bool,
@@ -42,8 +45,8 @@ pub(crate) struct Service {
     pub(super) id: Option<MemberId>,
     /// The history that its last process had.
     pub(super) history: Option<HistoryId>,
-    /// How many writes the process has shown.
+    /// How many writes the checker has seen in the state of the current process.
     pub(super) seen: usize,
-    /// The rejoin or restore that lasts until it is a voter with a leader.
+    /// The rejoin or restore in progress. It ends when the member is a voter and has a leader.
     pub(super) activity: Option<Activity>,
 }

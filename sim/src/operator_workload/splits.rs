@@ -1,4 +1,8 @@
 //! Operator actions that create a second history, and how the operator follows the members' advice.
+//!
+//! A history is a cluster's lineage since its bootstrap, restore or forced start. When two histories meet,
+//! the members of one stop serving clients. They log advice: restart with `--join-history` to join the other
+//! history, or with `--overrule-history` to keep their own.
 
 use quorra_core::history::HistoryId;
 use quorra_net::procedures::start::RecordFile;
@@ -12,7 +16,7 @@ use crate::disk::Crash;
 use crate::fleet::waiting::Waiting;
 use crate::story::Kind;
 
-/// A wait that is long enough for the rule in `one_store` to apply.
+/// A wait that exceeds the time that `one_store` gives two histories to decide which stops serving.
 pub(super) const OBSERVATION: u64 = 11 * SECOND;
 
 /// The value of a flag in the command that a log line advises.
@@ -85,7 +89,7 @@ impl OperatorWorld {
         self.observe_and_follow_advice().await
     }
 
-    /// Recovers from lost quorum, but leaves the flag on. Later the forced member restarts.
+    /// Recovers from lost quorum, but leaves `--force-new-cluster` set. Later the forced member restarts.
     pub(super) async fn leave_force_flag(&mut self, at: usize) -> Verdict {
         if self.ledger.writes_held(at) == 0 {
             return Ok(());

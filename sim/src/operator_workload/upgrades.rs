@@ -1,5 +1,7 @@
-//! Upgrades, rollbacks and their finalization. The previous version is this code, limited to the format
-//! level that a cluster reaches by itself.
+//! Upgrades, rollbacks and their finalization.
+//!
+//! The format level is the version of the data formats that a cluster uses. The previous release is simulated
+//! by this code, limited to the highest level that an upgraded cluster reaches without `upgrade finalize`.
 
 use quorra_core::format::Level;
 

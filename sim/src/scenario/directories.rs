@@ -1,4 +1,6 @@
 //! Copies of data directories, and the states that members have set aside.
+//!
+//! A member whose state differs from the quorum's sets it aside: it saves a copy before it repairs itself.
 
 use quorra_core::store::State;
 
@@ -20,8 +22,8 @@ impl Scenario {
         DirectoryCopy { at, disk }
     }
 
-    /// Kills the process, and replaces its data directory with the copy. The machine stays stopped.
-    /// A quorum of copies can lose committed entries, so this ends the consensus checks.
+    /// Kills the process, and replaces its data directory with the copy. The machine stays stopped. Reverting
+    /// a quorum can lose committed entries, so this ends the consensus checks.
     pub fn revert(&mut self, DirectoryCopy { at, disk }: DirectoryCopy) {
         self.kill(at);
         self.step(&format!("the disk of m{at} is reverted to its copy")).revert_disk(at, disk);

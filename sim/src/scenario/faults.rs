@@ -86,7 +86,7 @@ impl Scenario {
         self.world.fleet.trace.strike(Fault::SlowDisk);
     }
 
-    /// The same for its WAL only.
+    /// Like `hang_disk`, but only writes to the WAL hang.
     pub fn hang_wal(&mut self, at: usize) {
         self.step(&format!("the WAL of m{at} hangs")).set_disk_hung(at, &[Lane::Log]);
         self.world.fleet.trace.strike(Fault::SlowDisk);
@@ -115,11 +115,13 @@ impl Scenario {
     /// From now on, [`Self::fill_disk`] also fails overwrites, as on btrfs.
     pub fn use_copy_on_write(&mut self, at: usize) {
         self.world.fleet.machines[at].disk.space.shortage = Shortage::CopyOnWrite;
-        // A member that yields on such a disk refuses to start again.
+        // A member that stops serving in favor of a diverged cluster cannot fully record that on such a disk,
+        // and then refuses to start. Allow that refusal.
         self.world.services[at].is_damaged = true;
     }
 
-    /// Lets a fault strike after so many more writes of a start or of its small files.
+    /// Injects `fault` after `writes` more writes. Only writes during a start, and those to the small files
+    /// that control startup, are counted.
     pub fn plan_write_fault(&mut self, at: usize, writes: usize, fault: WriteFault) {
         let fleet = self.step(&format!("{fault:?} awaits m{at} after {writes} writes"));
         fleet.machines[at].disk.planned_fault = Some((writes, fault));
@@ -128,12 +130,13 @@ impl Scenario {
         } else {
             Fault::PowerCut
         });
-        // Together, these two can tear the file with a verdict.
+        // A power cut on a full disk can tear `member/history`, which records which of two diverged clusters
+        // may serve. The member may then refuse to start.
         self.world.services[at].is_damaged =
             fault == WriteFault::PowerCut && fleet.machines[at].disk.condition.full;
     }
 
-    /// Whether that fault has yet to strike.
+    /// Whether the fault from `plan_write_fault` has yet to strike.
     #[must_use]
     pub fn awaits_write_fault(&self, at: usize) -> bool {
         self.world.fleet.machines[at].disk.planned_fault.is_some()
@@ -159,7 +162,7 @@ impl Scenario {
         full.bytes.truncate(full.bytes.len() / 2);
     }
 
-    /// The backup target cannot grow, and refuses to delete its first piece.
+    /// The backup target cannot grow, and refuses to delete the first file of the newest backup series.
     pub fn fill_backup_target(&mut self) {
         self.step("the backup target is full").fill_backup_targets();
     }

@@ -43,8 +43,10 @@ impl Scenario {
         }
     }
 
-    /// A client with these endpoints writes and reads while `fault` lasts, and while it is healed. No read
-    /// may fail or be stale, no write may be applied twice, and none may fail from five seconds on.
+    /// A client with these endpoints writes and reads while `fault` lasts, and while it is healed.
+    ///
+    /// No read may fail or be stale, no write may be applied twice, and no write may fail that begins five
+    /// seconds or more after the fault began.
     #[track_caller]
     pub fn expect_unnoticed(
         &mut self,

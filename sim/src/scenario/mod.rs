@@ -1,4 +1,4 @@
-//! Scripted runs on the fleet, for regression tests that read like a bug report.
+//! Scripted runs on simulated machines (the fleet), for regression tests that read like a bug report.
 //!
 //! ```
 //! use quorra_sim::scenario::Scenario;

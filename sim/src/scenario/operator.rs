@@ -66,13 +66,13 @@ impl Scenario {
         self.world.fleet.enable_backups();
     }
 
-    /// The same, with this interval of full backups and this window of retention.
+    /// Like `set_backup_target`, with this interval between full backups and this retention window.
     pub fn set_backup_schedule(&mut self, full_interval: Duration, window: Duration) {
         self.set_backup_target();
         self.world.fleet.set_backup_schedule(full_interval, window);
     }
 
-    /// Puts a new backup key above the old ones on all machines.
+    /// Adds a new encryption key for backups on all machines, and keeps the old keys.
     pub fn rotate_backup_key(&mut self) {
         self.step("the operator adds a backup key").rotate_backup_key();
     }
@@ -93,8 +93,11 @@ impl Scenario {
         self.world.fleet.has_full_backup_with_newest_key()
     }
 
-    /// The backup must catch up, and restore the committed state, also by the advice of refusals.
-    /// With several histories, only the end of the leader's series is restored.
+    /// Checks that the backup catches up and restores to the committed state, also at the points that a
+    /// refused restore suggests.
+    ///
+    /// If a restore or forced start has created a second cluster, only the latest point of the leader's
+    /// backup is restored.
     #[track_caller]
     pub fn expect_backup(&mut self) {
         let leader = self.leader();
@@ -110,7 +113,7 @@ impl Scenario {
     pub fn start_all(&mut self) {
         self.world.wanted.clone().into_iter().for_each(|at| self.restart(at));
         self.until("all members vote", |it| it.world.wanted.iter().all(|at| it.votes(*at)));
-        // The leader still raises the format level.
+        // Give the leader time to raise the cluster's format level.
         self.wait(Duration::from_secs(2));
     }
 
@@ -133,7 +136,8 @@ impl Scenario {
         self.run(async |world| world.restore_onto(at, snapshot.clone(), world.fleet.now));
     }
 
-    /// The same with `quorractl restore`, which gives another cluster ID. False if that refuses.
+    /// Like `restore`, but with `quorractl restore`, which gives another cluster ID. Returns false if it
+    /// refuses.
     #[track_caller]
     pub fn restore_guarded(&mut self, at: usize, snapshot: &Bytes) -> bool {
         self.wipe(at);
@@ -152,13 +156,14 @@ impl Scenario {
         });
     }
 
-    /// Waits until a member logs that it serves no clients, and restarts it with that `--join-history`.
+    /// Waits until a member logs that it serves no clients because of a diverged cluster, and restarts it
+    /// with the `--join-history` flag that the log line advises.
     #[track_caller]
     pub fn join_history(&mut self, at: usize) {
         self.follow_advice(at, true);
     }
 
-    /// The same with `--overrule-history`.
+    /// Like `join_history`, but with the advised `--overrule-history`, which keeps the member's own data.
     #[track_caller]
     pub fn overrule_history(&mut self, at: usize) {
         self.follow_advice(at, false);

@@ -1,4 +1,4 @@
-//! Tenants that contend for one lock and one election.
+//! Stateful simulated clients ("tenants") that contend for one lock and one election.
 //!
 //! A winner writes for a while, and then releases its key or abandons it. Meanwhile leases expire, or
 //! another tenant revokes them.
@@ -69,8 +69,8 @@ impl Contenders {
             (Stage::InDoubt(lease), _, 0..70) => (Stage::Idle, revoke(lease)),
             (Stage::Holding(holder, _), LOCK, 0..55) => (stage, Ask::Fenced(holder)),
             (Stage::Holding(holder, revision), _, 0..55) => {
-                // Large values make a snapshot download span many turns, between which the store
-                // changes.
+                // Large values make a snapshot download span many event-loop iterations, between which the
+                // store changes.
                 let value = self.chance.bits().to_string().repeat(self.chance.pick(&[1, 400]));
                 (stage, Ask::Proclaim(holder, revision, value.into()))
             }

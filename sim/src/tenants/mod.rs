@@ -1,7 +1,7 @@
 //! Tenants: stateful clients of v3's `Auth`, `Lock`, `Election` and `Snapshot` calls, whose next
 //! request depends on their last response.
 //!
-//! A tenth of the host worlds has [`users`] and another tenth [`contenders`]; both also download
+//! A tenth of the host workload's seeds has [`users`] and another tenth [`contenders`]; both also download
 //! snapshots. This module defines their requests and responses, and `check::services` checks them.
 
 mod contenders;
@@ -104,7 +104,7 @@ impl Tenants {
             _ => return None,
         };
         swarm.clients = 1;
-        // The client that frees space has no auth token, and would delete the lock keys.
+        // No quota: the client that would free space has no auth token, and would delete the lock keys.
         swarm.knobs.quota_bytes = None;
         swarm.think_max = swarm.think_max.max(Duration::from_millis(40));
         swarm.trouble += Duration::from_secs(3);

@@ -1,4 +1,5 @@
-//! Tenants that act as v3 users: they use a few keys and leases while `root` changes their permissions.
+//! Stateful simulated clients ("tenants") that act as v3 users: they use a few keys and leases while `root`
+//! changes their permissions.
 //!
 //! They keep a token until it is refused, and occasionally send a request without one. No password is
 //! set twice, because simulated hashes have no salt.

@@ -61,7 +61,8 @@ fn begin_lane(world: &mut impl World, seat: usize, lane: Lane) {
     activity.busy_until = activity.busy_until.max(done);
     world.schedule(done, Planned::LaneDone(seat, incarnation, lane));
     if let Some(moment) = moment {
-        // Half of these crashes come right after the batch.
+        // A crash comes within twice the batch's duration: half of them during the batch, and half right
+        // after it.
         moments::at_moment(world, seat, moment, 2 * duration);
     }
 }
@@ -102,7 +103,8 @@ pub(super) fn on_lane_done(
         let (stage, member) = world.at(seat);
         // Bootstrap synthesizes one entry for each initial member, or two entries after a restore.
         let has_entries = recovered.raft().last().index.0 > stage.founders.len().max(2) as u64;
-        // A salvage cannot know that a damaged snapshot was never installed, so it distrusts the WAL's end.
+        // A salvage (the recovery of what is intact from damaged files) cannot know that a damaged snapshot
+        // was never installed, so it distrusts the WAL's end. Such a disk is not checked.
         if has_entries && !member.disk.has_miswritten_checkpoint() {
             salvage::check_complete(seat, member.disk, &recovered)?;
         }
@@ -135,7 +137,7 @@ pub(crate) fn check_truncated_copy(world: &mut impl World, seat: usize) -> Verdi
     world.at(seat).0.shared.durability.check_recovered(&replica)
 }
 
-/// Recovers a replica from a copy of an intact disk, as the worst power cut would leave it.
+/// Recovers a replica from a copy of an intact disk, without any of its unsynced writes.
 pub(crate) fn recover_copy(world: &mut impl World, seat: usize) -> Result<Box<Replica>, Violation> {
     let copy = world.at(seat).1.disk.platter();
     let problem = match start_from(world, seat, copy) {
@@ -147,7 +149,7 @@ pub(crate) fn recover_copy(world: &mut impl World, seat: usize) -> Result<Box<Re
 }
 
 /// Damages a disk. Its member may notice at once, at its next start, or never. If the cluster cannot tolerate
-/// the loss of this disk, only a checkpoint write is lost, which the member can repeat.
+/// the loss of this disk, only a snapshot write is lost, which the member can repeat.
 pub(super) fn damage(world: &mut impl World, seat: usize) -> bool {
     if !world.can_spare(seat) {
         world.at(seat).1.disk.condition.forgetful = true;
@@ -163,7 +165,8 @@ pub(super) fn damage(world: &mut impl World, seat: usize) -> bool {
     note_damage(world, seat)
 }
 
-/// A member needs a self-repair, and crashes in the middle of it up to three times.
+/// Damages a member's files so that it must repair itself, and makes it crash up to three times while it
+/// does.
 pub(super) fn interrupt_repair(world: &mut impl World, seat: usize) {
     if world.can_spare(seat) {
         world.crash(seat, Crash::Power);

@@ -1,4 +1,6 @@
 //! A cluster without clients and faults comes to rest: it stops writing, and does not spin.
+//!
+//! A turn is one event-loop iteration. A checkpoint is a Raft snapshot on disk.
 
 use quorra_core::raft::{Index, Term};
 use quorra_core::replica::{AutoCompaction, Replica};
@@ -7,7 +9,8 @@ use super::World;
 use crate::chance::nanos;
 use crate::check::{Rule, Verdict};
 
-/// The time in which a member closes its WAL and writes its mark, in nanoseconds.
+/// The time for an idle member's last writes, in nanoseconds: a WAL record that proves the earlier ones
+/// synced, and the file with the WAL's high-water mark.
 pub(crate) const SETTLING: u64 = 2_300_000_000;
 /// How long the cluster is observed after `SETTLING`, in nanoseconds.
 pub(crate) const WATCHED: u64 = 1_000_000_000;
@@ -58,8 +61,8 @@ pub(crate) fn sample(world: &mut impl World) -> Vec<Sample> {
     samples
 }
 
-/// `settled` was sampled when the cluster had settled, `rested` after [`SETTLING`], and now is
-/// [`WATCHED`] later.
+/// Checks that the cluster was idle since `rested`. `settled` was sampled once the cluster had recovered, and
+/// `rested` [`SETTLING`] later. Call this another [`WATCHED`] later.
 pub(crate) fn check(world: &mut impl World, settled: &[Sample], rested: &[Sample]) -> Verdict {
     let now = sample(world);
     let terms = |samples: &[Sample]| Vec::from_iter(samples.iter().map(|it| (it.seat, it.log.0)));
@@ -70,13 +73,14 @@ pub(crate) fn check(world: &mut impl World, settled: &[Sample], rested: &[Sample
     let turns_max = TURNS_MAX + 20 * beats * now.len() as u64;
     for ((settled, rested), Sample { seat, log, activity }) in settled.iter().zip(rested).zip(&now)
     {
-        // A member whose first write has timed out repeats it once.
+        // One more entry is allowed, because a member whose first write has timed out repeats it once.
         Rule::Idle
             .require(log.1 <= rested.log.1.next(), || format!("the log of m{seat} still grows"))?;
         let turns = activity.turns - rested.activity.turns;
         Rule::Idle
             .require(turns <= turns_max, || format!("m{seat} takes {turns} turns a second"))?;
-        // A checkpoint that failed during the faults is taken again much later.
+        // Disk writes are allowed if there is a new entry or checkpoint: a checkpoint that failed during the
+        // faults is retried much later.
         if settled.log == *log && settled.activity.checkpoint == activity.checkpoint {
             let (stage, member) = world.at(*seat);
             let batches = activity.disk_batches - rested.activity.disk_batches;

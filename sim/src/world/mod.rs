@@ -1,6 +1,10 @@
 //! What the core world and the fleet have in common: faults, disks, and the checks around each start and turn.
 //!
 //! A world implements [`World`], and the functions of this module work on either one.
+//!
+//! The core world simulates bare replicas, and the fleet whole servers. A seat is a machine's index. A turn
+//! is one event-loop iteration. An incarnation identifies one start of a member. A history is a group of
+//! members that must agree on one Raft log. A scene is a scripted sequence of faults.
 
 pub(crate) mod disks;
 pub(crate) mod idle;
@@ -40,7 +44,7 @@ pub(crate) use step::Step;
 /// to.
 #[derive(Debug)]
 pub(crate) enum Planned {
-    /// A disk lane has finished its work.
+    /// One of a disk's write queues has finished its batch.
     LaneDone(usize, u64, Lane),
     Strike(Fault),
     /// A fault strikes this member, which has just taken a step of a protocol.
@@ -169,7 +173,7 @@ pub(crate) struct Seat<'a> {
 pub(crate) struct Handicap {
     /// The process is paused until this time.
     pub(crate) paused: u64,
-    /// The process crashes in its next turn, after at most this many effects.
+    /// The process crashes in its next turn, after at most this many outputs (messages, disk writes).
     pub(crate) dies_after: Option<usize>,
 }
 
@@ -261,7 +265,8 @@ pub(crate) trait World {
         stage.disturbances.set(stage.now, cause, seat, is_on);
     }
 
-    /// Asks a member to finalize the upgrade, unless the world's own clients do. Returns whether it has.
+    /// Asks a member to finalize the upgrade, unless the world's own clients do. Returns whether it has
+    /// asked.
     fn finalize_upgrade(&mut self, _seat: usize) -> bool {
         false
     }
@@ -287,7 +292,7 @@ pub(crate) trait World {
         leaders.max_by_key(|(_, raft)| raft.term()).map(|(seat, _)| seat)
     }
 
-    /// Plans an event for the end of a fault of random length.
+    /// Schedules `event`, which ends a fault, after a random delay. Returns the time of the event.
     fn after_a_while(&mut self, event: Planned) -> u64 {
         let stage = self.stage();
         let time = stage.now + nanos(stage.chance.spell() * stage.swarm.outage_factor);
@@ -302,7 +307,7 @@ pub(crate) trait World {
         self.schedule(time, Planned::Start(seat));
     }
 
-    /// Adds a fault of a member to the story.
+    /// Adds a fault of a member to the events that `--brief` prints.
     fn note_fault(&mut self, seat: usize, text: impl FnOnce() -> String) {
         let stage = self.stage();
         stage.trace.note(stage.now, Kind::Fault(seat), text);

@@ -203,7 +203,7 @@ fn harm_disk(world: &mut impl World, fault: Fault, victim: usize) {
     });
 }
 
-/// The process dies in its next turn, before it has carried out that many effects.
+/// Makes the process crash in its next event-loop iteration, after fewer than `effects` of its outputs.
 pub(crate) fn kill_within(world: &mut impl World, victim: usize, effects: usize) {
     let (stage, member) = world.at(victim);
     if let Some(handicap) = member.handicap {

@@ -1,4 +1,7 @@
 //! The checks and records around a process: at its start, after each turn, and at its end.
+//!
+//! A turn is one event-loop iteration. A seat is a machine's index. The ledger is the checker's copy of the
+//! committed log.
 
 use std::time::Duration;
 
@@ -18,7 +21,8 @@ use crate::member::{self, Standing, StartError};
 /// The time within which a member is expected to sync a membership change, in nanoseconds.
 const CHANGE_TIME: u64 = 100_000_000;
 
-/// A member that has lost data can contradict itself, or send a damaged snapshot, until all peers have noticed.
+/// The faults that explain a peer's protocol error or an unreadable snapshot. A member that has lost data can
+/// cause both, until all peers have noticed the loss.
 const LOST_DATA: Need<'_> =
     Need { rule: Rule::Protocol, causes: &[(Scope::Any, &[Cause::Damage])], delay: 30 * SECOND };
 
@@ -58,7 +62,8 @@ pub(crate) fn recover(
     })
 }
 
-/// Runs any recovery, with the checks before and after it.
+/// Runs `recover` on a member's disk, with checks before and after it. Returns `None` if the start fails for
+/// a legitimate reason.
 pub(crate) fn check_recovery(
     world: &mut impl World,
     seat: usize,

@@ -39,7 +39,8 @@ pub(super) fn strike(world: &mut impl World) {
     }
 }
 
-/// The staged fault. The world sends writes to `writer` until [`Self::is_over`].
+/// The phase in which slow disks are the only fault. The caller sends writes to the machine `writer` until
+/// [`Self::is_over`].
 pub(crate) struct Scene {
     pub(crate) writer: usize,
     term: Term,
@@ -76,8 +77,10 @@ impl Scene {
         Some(Self { writer: leader, term, last, v2_index, deadline })
     }
 
-    /// Whether a v2 write was applied, or more entries are committed than an empty one for each new
-    /// term. A term without a leader has none, so the count alone can miss a single write.
+    /// Whether a write has committed: the v2 index has risen, or more entries are committed than one empty
+    /// entry per new term.
+    ///
+    /// A term without a leader has no empty entry, so the count alone can miss a single write.
     fn has_committed(&self, world: &impl World) -> bool {
         world.replicas().filter_map(|(_, replica)| replica).any(|replica| {
             let raft = replica.raft();
@@ -90,7 +93,7 @@ impl Scene {
         now >= self.deadline || self.has_committed(world)
     }
 
-    /// Makes the disks fast again.
+    /// Makes the disks fast again, and checks that a write has committed.
     pub(crate) fn end(self, world: &mut impl World) -> Verdict {
         world.stage().shared.keeps_disks_slow = false;
         set_latency(world, (Duration::ZERO, Duration::from_millis(2)));

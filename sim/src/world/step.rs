@@ -1,4 +1,5 @@
-//! The steps that both worlds record in their traces.
+//! The trace records that the simulations of bare replicas and of whole servers share. `seat` is a machine's
+//! index.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
