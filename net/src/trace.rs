@@ -1,8 +1,8 @@
 //! Distributed tracing: a span for each sampled call of v3, within its client's trace.
 //!
-//! A call that brings a `traceparent` (W3C Trace Context) is sampled if its client's span is; one without
-//! begins a trace of its own, at a given rate (etcd). Finished spans leave the host with each turn, and
-//! the driver exports them.
+//! A call with a `traceparent` header (W3C Trace Context) is sampled if its client's span is. As in etcd,
+//! calls without one are sampled at a configured rate, and each begins a new trace. Finished spans are
+//! collected for export in each event-loop iteration.
 //!
 //! **The invariant**: a span holds numbers of a fixed size, and nothing of keys, values or users.
 
@@ -37,7 +37,7 @@ pub struct Span {
     pub code: Code,
 }
 
-/// Samples calls, and gathers the spans that have ended in a turn.
+/// Samples calls, and gathers the spans that have ended in the current event-loop iteration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tracer {
     sampling_rate: u32,
@@ -100,7 +100,7 @@ struct Parent {
 }
 
 impl Parent {
-    /// Reads `VERSION-TRACE-SPAN-FLAGS`; later versions may say more behind it (Trace Context, 3.2).
+    /// Parses `VERSION-TRACE-SPAN-FLAGS`. Versions above 0 may append further fields (Trace Context, 3.2).
     fn decode(text: &[u8]) -> Option<Self> {
         let mut parts = text.splitn(5, |byte| *byte == b'-');
         let mut number = |digits: usize| {

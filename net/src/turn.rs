@@ -10,8 +10,12 @@
 //! one flush
 //! ```
 //!
-//! What the budget leaves over keeps its place in a queue, and the next turn comes at once. Production
-//! and the simulator take the same turns; what differs is how each of them reads and writes.
+//! A connection that is not served within the budget keeps its place in its queue, and the next turn starts
+//! at once.
+//!
+//! The *machine* holds the server's logic, and does no I/O. A *driver* does the I/O for it: production and
+//! the simulator each have one, and both run this code. At the *flush*, the machine processes the turn's
+//! inputs as one batch.
 
 use std::collections::VecDeque;
 
@@ -24,7 +28,8 @@ use crate::statistics::Step;
 const BYTES_MAX: usize = 1 << 20;
 /// How long clients may be read from in a turn.
 const TIME_MAX: Duration = Duration::from_millis(2);
-/// How long a turn with few other clients goes on with long responses. A write takes three turns.
+/// The time into a turn after which it stops sending long responses, if it has few other clients. It is short
+/// because a client's write takes three turns, and is delayed in each.
 const BULK_TIME_MAX: Duration = Duration::from_micros(250);
 
 /// Connections that are ready for I/O. The driver must not add one that is already queued.
@@ -61,7 +66,7 @@ pub trait Driver {
     /// A fatal error of the driver.
     type Error;
 
-    /// What it drives.
+    /// The machine for which this driver does the I/O.
     fn machine(&mut self) -> &mut impl Machine;
 
     /// The queues of connections that are ready for I/O.
@@ -79,7 +84,7 @@ pub trait Driver {
     /// Passes newly accepted connections to the machine.
     fn accept(&mut self, now: Now);
 
-    /// Whether it is not yet that time.
+    /// Whether the driver's clock is still before `time`.
     fn is_before(&mut self, time: Instant) -> bool;
 
     /// Marks the end of a step, for a driver that times the steps.
@@ -131,8 +136,10 @@ fn serve_clients<D: Driver>(driver: &mut D, now: Now) -> Result<(), D::Error> {
     Ok(())
 }
 
-/// At least one of the first `count` bulk connections, and as many as there were `others` if the turn's
-/// budget allows. So neither kind starves the other.
+/// Serves up to `count` connections with long responses, and always at least one.
+///
+/// `others` is the number of ordinary clients in this turn. That many long responses may use the full
+/// `TIME_MAX`, and further ones only `BULK_TIME_MAX`, so that neither kind starves the other.
 fn serve_bulk<D: Driver>(
     driver: &mut D,
     now: Now,

@@ -1,7 +1,8 @@
 //! Which version of Quorra a member runs, and how it reports that to its peers.
 //!
-//! The format level travels at the end of `Vitals::version`, as in `0.2.0+1a2b3c4.L2`. Version 0.1.0
-//! accepts no new field or message, but it shows any text there.
+//! A *format level* is the version of the commands, snapshots and peer messages that members must agree on. A
+//! member appends the highest level that it supports to `Vitals::version`, as in `0.2.0+1a2b3c4.L2`, because
+//! Quorra 0.1.0 rejects new fields and messages, but accepts any version text.
 
 use quorra_core::format::Level;
 
@@ -16,7 +17,7 @@ pub fn with_commit(commit: &str) -> String {
     format!("{PACKAGE}+{commit}")
 }
 
-/// What peers are sent.
+/// The version text for peers, with the highest supported format level appended.
 pub(crate) fn with_level(version: &str, supported: Level) -> String {
     format!("{version}{LEVEL_PREFIX}{supported}")
 }

@@ -15,7 +15,7 @@ use crate::http::{Headers, Method};
 use crate::http1::client::{Event, Question};
 use crate::machine::{ConnectionId, Level};
 
-/// How long each peer may take (etcd).
+/// How long each peer may take to respond, as in etcd.
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 /// If the refresh interval is at least this long, a proxy without endpoints retries every second, as in etcd.
 const INTERVAL_LONG: Duration = Duration::from_secs(30);
@@ -191,7 +191,7 @@ impl Proxy {
     }
 }
 
-/// Reads a list of members; none if it is not one, or names nobody.
+/// Parses the body of a `/members` response. `None` if it is invalid, or has no peer URL.
 pub(super) fn read(body: &[u8]) -> Option<Learned> {
     let Value::Array(members) = serde_json::from_slice(body).ok()? else { return None };
     let texts = |key: &str| -> Option<Vec<String>> {

@@ -1,4 +1,7 @@
 //! The connections that a proxy opens: to endpoints for its clients, to peers for itself.
+//!
+//! An *exchange* is one client request with its response. The proxy does no I/O itself: it queues actions for
+//! the *driver*, which owns the sockets.
 
 use std::sync::Arc;
 

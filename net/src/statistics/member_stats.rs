@@ -38,7 +38,8 @@ pub struct Vitals {
     /// The `said` of the receiver's last report, and the nanoseconds since that arrived. The receiver
     /// computes the round-trip time from them.
     pub heard: Option<(u64, u64)>,
-    /// None without a limit. It follows the other fields, and only for a peer of format level 2.
+    /// `None` if the member has no memory limit. It is encoded separately after the other fields, and sent
+    /// only to peers that support format level 2 (the version of Quorra's formats) or higher.
     #[serde(skip)]
     pub memory: Option<MemoryUse>,
 }
@@ -48,18 +49,19 @@ pub struct Vitals {
 pub struct MemoryUse {
     /// What is in use.
     pub resident_bytes: u64,
-    /// `--memory-limit`, or what follows from the host and the cgroup.
+    /// `--memory-limit`, or else the limit derived from the memory of the host and the cgroup.
     pub limit_bytes: u64,
-    /// Whether the member refuses to add data.
+    /// Whether the member is so low on memory that it rejects writes that add data.
     pub is_short: bool,
 }
 
-/// A disk that has stopped answering. It follows [`Vitals::memory`], where version 0.2.0 ignores it.
+/// A member's report that a disk operation hangs. It is encoded after [`Vitals::memory`], so that version
+/// 0.2.0 ignores it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DiskHang {
-    /// Whether the WAL waits. Otherwise the snapshot writer does.
+    /// True if the WAL is blocked, and false if the snapshot writer is.
     pub(crate) is_wal: bool,
-    /// For how long so far.
+    /// How long the operation has hung so far.
     pub(crate) seconds: u64,
 }
 

@@ -2,6 +2,8 @@
 //!
 //! Counting only adds to an integer. Names and text are produced on a scrape (`api::metrics`). The API
 //! handlers count their own requests. They have a shared reference to the host, so their counters use cells.
+//!
+//! The *host* is the part of a member that handles requests without doing I/O. The *driver* does its I/O.
 
 mod histogram;
 mod member_stats;
@@ -97,7 +99,8 @@ pub struct Statistics {
     pub operations: BTreeMap<(&'static str, bool), Histogram>,
     /// The other members.
     pub peers: BTreeMap<MemberId, Peer>,
-    /// The peers that have another history.
+    /// The peers that have this cluster's ID, but whose log comes from another bootstrap, restore or
+    /// `--force-new-cluster`.
     pub split: Split,
     /// The request metrics of the APIs.
     pub requests: Requests,
@@ -113,13 +116,14 @@ pub struct Statistics {
     pub series: Series,
     /// Committed entries per second, over the last five seconds.
     pub commit_rate: u64,
-    /// What `top` is measuring.
+    /// The measurements that are running for `quorractl top`.
     pub top: Measurements,
     /// The requests that client limits have delayed or refused.
     pub throttled: Throttled,
-    /// Audit records that were queued, and dropped.
+    /// The number of audit records that were queued, and the number that were dropped.
     pub audited: (u64, u64),
-    /// With an audit log: the keys that a new call of the diagnostics API reads.
+    /// The handler of a diagnostics call stores here which keys the call reads, and the host moves them into
+    /// the call's audit record. The outer option is `None` without an audit log.
     pub browsed: Option<RefCell<Option<quorra_core::store::v3::Interval>>>,
     /// Long-lasting conditions and data growth.
     pub trends: Trends,
@@ -127,11 +131,12 @@ pub struct Statistics {
     pub expiry: Option<Expiry>,
     /// The data directory that etcd would use with these flags, if it holds data and is not in use.
     pub unused_directory: Option<String>,
-    /// The states that repairs have set aside, oldest first.
+    /// The old data that self-repairs have kept on disk, oldest first.
     pub set_aside: Vec<SetAsideState>,
 }
 
-/// A state that a repair has replaced, and that is still on disk.
+/// The files that a member *set aside* (kept in a separate directory) when it repaired itself, after it found
+/// them damaged or diverged from the quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SetAsideState {
@@ -139,7 +144,8 @@ pub struct SetAsideState {
     pub number: u64,
     /// How many files it has.
     pub files: u64,
-    /// A quorum had another state hash. Otherwise its files are damaged.
+    /// True if the state was replaced because a quorum had another state hash, and false if its files are
+    /// damaged.
     pub is_outvoted: bool,
     /// Where it is.
     pub directory: String,
@@ -172,9 +178,9 @@ pub struct Measured {
     pub bulk_syncs: Histogram,
     /// The durations of the event loop's phases.
     pub steps: Steps,
-    /// `--memory-limit`; none is no limit.
+    /// `--memory-limit`, in bytes. `None` means unlimited.
     pub memory_bytes_max: Option<u64>,
-    /// How many files that a self-repair has set aside still exist.
+    /// The number of files that self-repairs have moved out of use, and that are still on disk.
     pub damaged_files: u64,
 }
 

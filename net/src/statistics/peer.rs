@@ -105,7 +105,7 @@ impl Peer {
 pub struct Latency {
     /// The last one.
     pub current: f64,
-    /// The least; 2^63 before the first (etcd).
+    /// The lowest latency. As in etcd, it is 2^63 until the first measurement.
     pub minimum: f64,
     /// The greatest.
     pub maximum: f64,

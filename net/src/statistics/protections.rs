@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 type Source = dyn Fn() -> Vec<String> + Send + Sync + RefUnwindSafe;
 
-/// The driver provides them, because some depend on files that change while the member runs.
+/// A callback that lists those settings. They are not stored here, because some depend on files that change
+/// while the member runs.
 #[derive(Clone, Default)]
 pub struct Protections(Option<Arc<Source>>);
 

@@ -57,7 +57,8 @@ pub struct Requests {
     pub probes: [Probe; 8],
     /// The scanning work of the diagnostics and HTTP APIs, measured in visited keys.
     pub looked: Counter,
-    /// Each open stream of `quorra.Insight` holds a clone.
+    /// Limits the open streams of the `quorra.Insight` service: each holds a clone, so the reference count
+    /// tracks their number.
     pub insight_streams: Rc<()>,
     /// The latency of v2 and v3 writes since the last sample.
     pub changes: Histogram,
@@ -75,7 +76,8 @@ pub struct Requests {
     pub watch_backlog: WatchBacklog,
     /// The size of all v3 request messages.
     pub received_bytes: Counter,
-    /// The size of all v3 response messages. Bodies that are encoded while they are sent share it.
+    /// The size of all v3 response messages. It is in an `Rc`, so that a body that is encoded while it is
+    /// sent can add its own bytes.
     pub sent_bytes: Rc<Counter>,
     /// None unless calls are traced.
     pub tracer: Option<Tracer>,

@@ -1,4 +1,4 @@
-//! Membership changes by member, so that the timeline can name one that has left.
+//! Remembers recent membership changes, so that the event timeline can name a member that has been removed.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,7 +14,7 @@ const CHANGES_MAX: usize = 128;
 enum Change {
     Added,
     Promoted,
-    /// With its last name.
+    /// Holds the name that the member had when it was removed.
     Removed(String),
 }
 

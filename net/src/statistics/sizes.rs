@@ -1,7 +1,8 @@
 //! Finds the v3 key prefixes that hold the most data, with an incremental scan.
 //!
-//! Keys come in order, so a prefix is complete at the first key that does not begin with it: the
-//! sums are exact, and only the largest are kept. Each key counts as it is when the scan passes it.
+//! Keys come in order, so a prefix is complete at the first key that does not begin with it. The sums are
+//! therefore exact, although only the largest are kept. The scan is not at one revision: each key counts with
+//! the size that it has when the scan reaches it.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +39,7 @@ impl Sizes {
         Self { depth, ..Self::default() }
     }
 
-    /// Scans one slice; true if it was the last.
+    /// Scans up to `SLICE_KEYS` further keys. Returns whether the scan is complete.
     pub(crate) fn advance(&mut self, store: &Store) -> bool {
         let mut visits = SLICE_KEYS;
         let page =

@@ -1,6 +1,8 @@
 //! Peers that have this cluster's ID, but another [history](quorra_core::history).
 //!
-//! That happens when a quorum loses its data and bootstraps again, or when a restore misses a host.
+//! A history is one line of committed log entries, from a bootstrap, a restore or `--force-new-cluster`
+//! onwards. Two histories share a cluster ID when a quorum loses its data and bootstraps again, or when a
+//! restore misses a host. *Arbitration* decides which of two histories may go on serving clients.
 
 use std::collections::BTreeMap;
 
@@ -17,11 +19,12 @@ pub struct Split {
     peers: BTreeMap<MemberId, Foreign>,
     /// The outcomes of arbitration with other histories, whatever their cluster IDs.
     pub(crate) explanations: Vec<(HistoryId, Explanation)>,
-    /// Why this member serves no clients because of them, if so.
+    /// The error for client requests, while arbitration keeps this member from serving them.
     pub(crate) refusal: Option<&'static str>,
-    /// Its history has yielded, or the member is paused.
+    /// Arbitration has stopped this member from serving clients: either its history has lost to another one,
+    /// or it pauses while the conflict lasts.
     pub(crate) is_withdrawn: bool,
-    /// An earlier start has learned that this member was removed.
+    /// This member learned before its last restart that it was removed from the cluster.
     pub(crate) was_removed: bool,
     /// The history in which this member ran before it was restored.
     pub(crate) earlier_history: Option<HistoryId>,
@@ -29,9 +32,11 @@ pub struct Split {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Foreign {
-    /// None for a peer of 0.2.0, which only shows another cluster key.
+    /// What the peer reports about its history. `None` for version 0.2.0, whose handshake shows only that it
+    /// has a different cluster key (the secret that members share).
     holds: Option<Standing>,
-    /// This member was restored, and waits for a quorum to report the peer's history, or the reverse.
+    /// One side, this member or the peer, was restored, and waits until a quorum reports the other side's
+    /// history.
     is_unconfirmed: bool,
 }
 
@@ -41,12 +46,12 @@ pub(crate) struct Description {
     /// Which side holds what.
     pub(crate) holdings: String,
     pub(crate) advice: String,
-    /// It may end by itself.
+    /// All peers concerned are only unconfirmed, so the split may end without an operator.
     pub(crate) is_waiting: bool,
 }
 
 impl Split {
-    /// The most urgent first.
+    /// The explanations of the conflicts with other histories, the most urgent first.
     pub(crate) fn disputes(&self) -> impl Iterator<Item = &Explanation> {
         self.explanations.iter().map(|(_, it)| it)
     }
@@ -63,7 +68,8 @@ impl Split {
         self.peers.remove(&peer);
     }
 
-    /// What has happened, as far as this member can tell. None if no such peer is a member.
+    /// Describes the split, as far as this member knows. `None` if no peer with another history is in the
+    /// member list.
     pub(crate) fn describe(&self, replica: &Replica) -> Option<Description> {
         let membership = replica.membership();
         let apart =

@@ -1,4 +1,6 @@
-//! A `ClusterTop` call's requests to the other members. The call holds it, and the host fills it in.
+//! A *survey* is a request for statistics that a client's call, such as `ClusterTop`, makes to other members.
+//!
+//! The call's handler owns the survey. The `Host` sends the request, and stores the responses in the survey.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,7 +8,7 @@ use std::rc::Rc;
 
 use quorra_core::identity::MemberId;
 
-/// Concurrent surveys of a single peer.
+/// The limit on concurrent surveys that each address only one peer.
 const SINGLE_PEER_MAX: usize = 8;
 
 /// One request to the peers, and their responses.
@@ -23,7 +25,8 @@ pub(crate) struct Survey {
     pub(crate) responses: BTreeMap<MemberId, Vec<u8>>,
 }
 
-/// The surveys whose calls are still running. Those of all peers are limited by the permits of `top`.
+/// The surveys whose calls are still running. Surveys that address all peers need no limit here, because the
+/// number of concurrent `top` calls is limited.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Surveys(RefCell<Vec<Rc<RefCell<Survey>>>>);
 

@@ -1,10 +1,11 @@
-//! How many requests the limits of clients have delayed and refused.
+//! Counts the requests that per-client limits (`quorractl limit`) have delayed or refused.
 
 use std::collections::BTreeMap;
 
 use quorra_core::time::Instant;
 
-/// Each pair counts the delayed requests and the refused ones. A request can be both.
+/// The counts by limit and in total. Each `(u64, u64)` is the number of delayed requests and of refused ones.
+/// A request can be both.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Throttled {
     by_limit: BTreeMap<Box<str>, Counts>,
@@ -15,7 +16,7 @@ pub struct Throttled {
 struct Counts {
     delayed: u64,
     refused: u64,
-    /// When one of them last grew.
+    /// When the limit last delayed or refused a request.
     last: Instant,
 }
 
@@ -45,7 +46,7 @@ impl Throttled {
         self.by_limit.get(limit).map(|it| (it.delayed, it.refused)).unwrap_or_default()
     }
 
-    /// The limit was changed or deleted.
+    /// Drops the counts of a limit that was changed or deleted.
     pub(crate) fn forget(&mut self, limit: &str) {
         self.by_limit.remove(limit);
     }

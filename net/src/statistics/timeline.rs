@@ -115,7 +115,7 @@ pub struct Excerpt<'a> {
 pub(crate) struct Cursor {
     count: u64,
     term: Option<Term>,
-    /// The events that were not over.
+    /// The sequence numbers of the outages that were still ongoing when the cursor was taken.
     lasting: BTreeSet<u64>,
 }
 
@@ -250,7 +250,7 @@ impl Story {
         let (all, voters) = (members.len(), members.values().filter(|it| !it.is_learner).count());
         for member in self.roster.update(now, membership) {
             if !members.contains_key(&member) {
-                // Its outage ends with its membership.
+                // A removed member no longer counts as unreachable, so end its outage.
                 self.returned(now, member);
             }
             self.happened(now, member, (Happening::Members(voters), all as u64));
@@ -270,7 +270,8 @@ impl Story {
         Some(format!("former {name}"))
     }
 
-    /// [`Event::words`], and for a membership change also what it was.
+    /// Like [`Event::words`], but a membership event also says whether the member was added, promoted or
+    /// removed.
     pub(crate) fn words(&self, event: &Event, name: &str) -> (&'static str, String) {
         let (kind, mut text) = event.words(name);
         if matches!(event.kind, Happening::Members(_))

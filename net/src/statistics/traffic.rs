@@ -4,6 +4,9 @@
 //! that is admitted later may be undercounted by the highest evicted count, which is at most 1/128 of all
 //! operations. Under heavy load, requests are sampled and weighted, so that measuring does not slow the
 //! member down.
+//!
+//! A *name* is whatever is counted: a prefix, a key or a client. A sampled request's *weight* is the number
+//! of requests that it stands for.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -127,7 +130,7 @@ pub(crate) struct Load {
     pub(crate) denied: u64,
     /// The cost in visited keys, as client limits count it.
     pub(crate) cost: u64,
-    /// Operations that it may have had before it got its counter.
+    /// An upper bound on the operations that this name had before it got its counter.
     missed: u64,
     /// The sampling variance of the number of operations.
     variance: u64,
@@ -172,7 +175,8 @@ pub(crate) struct Traffic {
 }
 
 impl Traffic {
-    /// The error bound of a name's operations or, without a counter, an upper bound on them.
+    /// The error bound of a name's operation count. For a name without a counter (`None`), it is an upper
+    /// bound on the count itself.
     ///
     /// It is the sketch's bound plus three standard deviations of the sampling. The deviation depends on the
     /// unknown true count, so nine samples are added, which covers the upper end of the Wilson interval.

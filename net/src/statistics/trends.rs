@@ -38,7 +38,8 @@ pub(crate) struct Usage {
 pub struct Trends {
     /// `None` until a scan has finished, and while there is too little data to need one.
     pub(crate) usage: Option<Usage>,
-    /// The members whose disk hangs, by their newest report. This member is among them.
+    /// The members whose disk hangs, according to their newest report. The local member is included if its
+    /// own disk hangs.
     pub(crate) disk_hangs: BTreeMap<MemberId, DiskHang>,
     scan: Option<Sizes>,
     since: BTreeMap<(MemberId, Condition), Instant>,
@@ -78,7 +79,8 @@ impl Trends {
         Some(slope(0, last / 2).min(slope(last / 2, last))).filter(|bytes| *bytes > 0)
     }
 
-    /// Scans one slice of the keys, or forgets what was found if it is not `wanted`.
+    /// Advances the key scan by a limited number of keys, if one is due. Unless `wanted`, discards the scan
+    /// and its result instead.
     pub(crate) fn scan(&mut self, now: Instant, store: &Store, wanted: bool) {
         if !wanted {
             (self.scan, self.usage) = (None, None);

@@ -66,7 +66,7 @@ pub struct Connection {
     /// All input has been parsed, and contains no complete message yet.
     is_exhausted: bool,
     output: BytesMut,
-    /// The call, until its first message has come.
+    /// The request without its body, kept until the first message supplies that body.
     head: Option<Box<Request>>,
     /// The fragments of an incomplete message.
     message: Option<BytesMut>,

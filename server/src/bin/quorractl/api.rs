@@ -70,7 +70,7 @@ impl Api {
 /// Says on stderr that v2 has keys below a prefix, if it has.
 pub(crate) fn hint_at_v2_directory(prefix: &str, endpoint: &Endpoint, flags: &Flags<'_>) {
     let path = go::clean_path(&format!("/{prefix}"));
-    // A GET would list all of it.
+    // Request only one child, because a v2 GET would list the whole directory.
     let request = json!({"tree": "v2", "prefix": STANDARD.encode(&path), "limit": 1}).to_string();
     let found = glance("POST", "/v3/quorra/children", &request, endpoint, flags);
     if found.is_some_and(|found| found["rows"][0].is_object()) {

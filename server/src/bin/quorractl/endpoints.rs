@@ -4,8 +4,10 @@ pub(crate) use quorra::transport::grpc::Endpoint;
 
 use crate::flags::Flags;
 
-/// The entries of a list. Empty ones, such as after a trailing comma, are skipped. A list of only
-/// commas stays as it is and is refused later: the default endpoint may be another cluster's.
+/// Splits a comma-separated list, and skips empty entries, such as after a trailing comma.
+///
+/// A list of only commas yields one empty entry, which is rejected later. Without any entry the default
+/// endpoint would be used, and that may belong to another cluster.
 fn entries(list: &str) -> Vec<&str> {
     // etcdctl reads the list as CSV, so it accepts the quotes that an environment file leaves.
     let entries = list.split(',').map(|entry| entry.trim_matches('"'));

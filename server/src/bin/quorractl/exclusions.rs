@@ -62,8 +62,8 @@ impl Line {
     }
 }
 
-/// The patterns of a tree of names. As in git, deeper and later ones win, and a directory that matches takes
-/// everything below it along.
+/// Patterns, by the directory to which they apply. As in git, deeper and later ones win, and if a directory
+/// matches, so does everything below it.
 #[derive(Default)]
 pub(crate) struct Patterns(BTreeMap<Vec<u8>, Vec<Gitignore>>);
 
@@ -77,7 +77,8 @@ impl Patterns {
 
     /// Adds patterns for the names below `directory`, which is empty or ends with a slash.
     ///
-    /// They protect secrets, so a line that would silently match nothing in git is understood or refused.
+    /// Patterns protect secrets, so a line that would silently match nothing in git is either made to work
+    /// (such as `./a`, or a full key) or rejected (such as one with a trailing comment).
     pub(crate) fn add(
         &mut self,
         prefix: &str,
@@ -126,7 +127,7 @@ impl Patterns {
         Ok(())
     }
 
-    /// A name that ends with a slash is a directory.
+    /// Whether the patterns exclude `name`, a path relative to the prefix. A final slash marks a directory.
     pub(crate) fn matches(&self, name: &[u8]) -> bool {
         let (mut in_force, mut start) = (Vec::new(), 0);
         for end in memchr::memchr_iter(b'/', name).chain([name.len()]) {
@@ -152,7 +153,7 @@ fn after_prefix<'a>(pattern: &'a str, prefix: &str) -> Option<&'a str> {
     }
     let [head, prefix] = [head, prefix].map(|it| it.trim_matches('/'));
     let glob = GitignoreBuilder::new(".").add_line(None, head).ok()?.build().ok()?;
-    // A pattern such as `/*/a` is relative.
+    // The first segment must equal the prefix's literally, so that `/*/a` stays relative to the prefix.
     let is_absolute = head.split('/').next() == prefix.split('/').next();
     (is_absolute && glob.matched(prefix, true).is_ignore()).then_some(rest)
 }
@@ -162,7 +163,7 @@ fn after_prefix<'a>(pattern: &'a str, prefix: &str) -> Option<&'a str> {
 pub(crate) struct Exclusions(Vec<(String, Patterns)>);
 
 impl Exclusions {
-    /// Those of [`flags`], below each of the `prefixes`.
+    /// Reads the patterns of [`flags`], and applies them below each of the `prefixes`.
     pub(crate) fn of_flags(flags: &Flags<'_>, prefixes: &[&str]) -> Result<Self, PatternError> {
         let mut lines = Vec::new();
         for path in flags.texts("exclude-from") {

@@ -39,7 +39,7 @@ pub(crate) fn number(name: &'static str, help: &'static str) -> Arg {
     valued(name, help).value_name("NUMBER").value_parser(parse)
 }
 
-/// The same for a flag that etcdctl does not have, and whose error therefore need not be Go's.
+/// Like `number`, for a flag that etcdctl does not have. Its error message need not match Go's.
 pub(crate) fn count(name: &'static str, help: &'static str) -> Arg {
     let parse = |text: &str| integer(text).ok_or("expected a whole number without a unit");
     valued(name, help).value_name("COUNT").value_parser(parse)

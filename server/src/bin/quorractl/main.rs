@@ -107,7 +107,8 @@ fn run(
         Err(error) if error.exit_code() == 0 => return Ok(write!(out, "{error}")?),
         Err(error) => error,
     };
-    // etcdctl fails if the line also has a flag that the group does not know.
+    // For an unknown subcommand of a group such as `member`, etcdctl prints the group's help. But it fails if
+    // there is also a flag that the group does not know.
     let has_valid_flags = || {
         let with_words = |group: Command| group.arg(Arg::new("words").num_args(0..));
         let parsed =
@@ -117,7 +118,7 @@ fn run(
     let prints_help = etcdctl_prints_help(&path, &error) && has_valid_flags();
     match group_help(command.clone(), &path).filter(|_| prints_help) {
         Some(help) => Ok(write!(out, "{help}")?),
-        // Its exit code 1 means that there are differences.
+        // For `config diff`, exit code 1 means that there are differences, so an error needs another code.
         None if path == ["config", "diff"] => {
             Err(Failure { code: v3::config::DIFF_TROUBLE, ..refusal(api, &path, &error) })
         }

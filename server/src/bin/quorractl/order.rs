@@ -17,7 +17,8 @@ pub(crate) const ETCDCTL_GROUPS: [&str; 10] = [
     "snapshot",
     "user",
 ];
-/// Its other subcommands, and those in groups that share a prefix with Quorra's or with these.
+/// etcdctl's other top-level subcommands, and those of its nested ones whose abbreviation could be confused
+/// with one of Quorra's own or with a name in this list.
 const ETCDCTL_OTHERS: &str = "compaction completion defrag del elect get lock make-mirror \
                               move-leader options put txn version watch save remove grant-role \
                               grant-permission";
@@ -46,8 +47,8 @@ pub(crate) fn subcommands_first<'a>(arguments: &mut [OsString], root: &'a Comman
     path
 }
 
-/// The subcommand with this name, or the only one that begins with it. Under the name of one of etcd's
-/// tools, a prefix only has to be unique among the subcommands of that tool.
+/// The subcommand named `word`, or the only one that begins with it. If this binary runs as `etcdctl` or
+/// `etcdutl`, the prefix only has to be unique among that tool's subcommands.
 fn subcommand<'a>(command: &'a Command, word: &str) -> Option<&'a Command> {
     let is_etcds = |name: &str| match quorra::util::program::etcd_name() {
         Some("etcdutl") => ETCDUTL.split(' ').any(|it| it == name),
@@ -59,7 +60,7 @@ fn subcommand<'a>(command: &'a Command, word: &str) -> Option<&'a Command> {
     if matching.len() > 1 {
         matching.retain(|it| is_etcds(it.get_name()));
     }
-    // clap adds `help` later.
+    // A prefix of `help` is ambiguous too. That subcommand is not in the list, because clap adds it later.
     command
         .find_subcommand(word)
         .or_else(|| matching.pop().filter(|_| matching.is_empty() && !"help".starts_with(word)))

@@ -7,8 +7,10 @@ use std::path::Path;
 use quorra::util::shell::quote;
 use walkdir::WalkDir;
 
-/// Gives the contents of a restored directory to its owner. If root has created the directory within
-/// another user's, it is not certain who should read the data, so this only prints the command.
+/// After a restore by root, gives the files in `directory` to that directory's owner.
+///
+/// If the directory belongs to root and its parent to another user, the intended owner is not certain, so
+/// this only prints the `chown` command.
 pub(crate) fn settle(directory: &Path) -> io::Result<()> {
     if !rustix::process::geteuid().is_root() {
         return Ok(());

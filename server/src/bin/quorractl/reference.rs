@@ -85,7 +85,8 @@ impl Entries {
         };
         let mut shared = BTreeMap::<_, Vec<_>>::new();
         for (long, text) in flags.iter().filter_map(|it| it.get_long().zip(flag(it, "  "))) {
-            // A reference to `defrag` would not tell a reader of `endpoint health` what the flag does.
+            // `--cluster` is always described in full: "See `defrag`" would not help a reader of
+            // `endpoint health`.
             match self.earlier_use(&text, name).filter(|_| long != "cluster") {
                 Some(earlier) => shared.entry(earlier).or_default().push(format!("`--{long}`")),
                 None => item += &text,

@@ -45,7 +45,7 @@ pub(crate) fn metadata_flag() -> Arg {
     )
 }
 
-/// Reads [`metadata_flag`], or else the member's variable.
+/// Reads [`metadata_flag`], or else the server's variable `ETCD_BACKUP_USE_METADATA_SERVICE`.
 pub(crate) fn access(flags: &Flags<'_>) -> Result<Access, Failure> {
     let name = "BACKUP_USE_METADATA_SERVICE";
     let given = flags.bool_or("backup-use-metadata-service", name).map_err(Failure::usage)?;
@@ -59,7 +59,7 @@ pub(crate) fn access(flags: &Flags<'_>) -> Result<Access, Failure> {
 }
 
 pub(crate) fn location(text: &str) -> Result<Location, Failure> {
-    // The name of a snapshot file may look like HOST:PATH.
+    // Check for a file first, because a name with a colon could be mistaken for HOST:PATH.
     if Path::new(text).is_file() {
         return Ok(Location::Directory(text.into()));
     }

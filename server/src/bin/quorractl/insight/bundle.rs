@@ -24,7 +24,7 @@ It needs no quorum, and any user may create it. The default FILE is quorra-debug
 
 const REQUEST_TIME: Duration = Duration::from_secs(5);
 const DAY_MILLISECONDS: u64 = 24 * 3600 * 1000;
-/// More than a member's timeline has.
+/// Bounds the pagination loop. A member's event timeline has fewer pages than this.
 const TIMELINE_PAGES_MAX: usize = 32;
 
 /// A path in the archive, with the content or the reason why it is missing.
@@ -89,7 +89,8 @@ fn of_member(mut source: Source, id: &Value) -> Result<Vec<Part>, String> {
             return Err("its client URL leads to a different member".into());
         }
         Err(failure) if failure.code == super::UNREACHABLE => return Err(reason(&failure)),
-        // A member that is still joining refuses this, but has metrics.
+        // Go on after other errors: a member that is still joining rejects the overview request, but serves
+        // metrics.
         overview => overview,
     };
     let calls = [
@@ -133,7 +134,8 @@ fn get(source: &Source, path: &str) -> Result<String, String> {
     }
 }
 
-/// Members before version 0.3.0 do not redact their command line themselves.
+/// Renders `/debug/vars` without the secrets in its command line. Members before version 0.3.0 do not redact
+/// them.
 fn settings(page: &str) -> Result<String, String> {
     let invalid = |_| "/debug/vars has an unknown format";
     let mut variables: Value = serde_json::from_str(page).map_err(invalid)?;

@@ -16,7 +16,8 @@ const NOTICE: Duration = Duration::days(14);
 
 /// `reports` has each member's name and `Findings` response. `known` are the findings so far.
 pub(super) fn of_settings(reports: &[(String, Value)], known: &[Value]) -> Vec<Value> {
-    // The members by flag and summary. One of an earlier version reports none, and is not compared.
+    // The members' names, by flag and by the summary of its value. A member of an earlier version reports no
+    // settings, and is not compared.
     let mut settings: BTreeMap<&str, BTreeMap<&str, Vec<&str>>> = BTreeMap::new();
     for (name, report) in reports {
         let pairs = list(&report["protections"]).iter().filter_map(|it| text(it).split_once('='));
@@ -56,7 +57,8 @@ pub(super) fn of_settings(reports: &[(String, Value)], known: &[Value]) -> Vec<V
     findings
 }
 
-/// Checks `--cert` and `--cacert`. A chain expires with its first certificate, a CA bundle with its last.
+/// Reports if `--cert` or `--cacert` expires soon. A chain is unusable once any of its certificates has
+/// expired, and a CA bundle only once all have.
 pub(super) fn of_own_certificate(flags: &Flags<'_>) -> Option<Value> {
     let read = |flag, variable| {
         let path = connect::file(flags, flag, variable)?;
@@ -69,7 +71,7 @@ pub(super) fn of_own_certificate(flags: &Flags<'_>) -> Option<Value> {
     let (level, verb) = match certificate.expires - OffsetDateTime::now_utc() {
         left if left > NOTICE => return None,
         left if left.is_negative() => ("warn", "expired"),
-        // A short-lived certificate is not yet due for renewal.
+        // More than a third of its lifetime is left, so this short-lived certificate is not due for renewal.
         left if left * 3 > certificate.expires - certificate.begins => ("note", "expires"),
         _ => ("warn", "expires"),
     };
@@ -81,7 +83,8 @@ pub(super) fn of_own_certificate(flags: &Flags<'_>) -> Option<Value> {
     }))
 }
 
-/// If `--cacert` lies in a directory of `init`, adds the command that fixes a finding from there.
+/// If `--cacert` is in a directory that `quorractl init` has written, adds to the finding the command that
+/// fixes it in that directory.
 pub(super) fn add_command(finding: &mut Value, flags: &Flags<'_>) {
     let Some(ca) = connect::file(flags, "cacert", "CA_FILE") else { return };
     let Some(directory) = ca.parent().filter(|it| is_cluster_directory(it)) else { return };
@@ -89,7 +92,7 @@ pub(super) fn add_command(finding: &mut Value, flags: &Flags<'_>) {
     let own = connect::file(flags, "cert", "CERT_FILE").filter(|path| {
         path.starts_with(directory.join("clients")) && is_about(&path.to_string_lossy())
     });
-    // A renewal does not extend a CA.
+    // `cert renew` does not extend a CA, so it is suggested only for member and client certificates.
     let (command, needs_install) = match text(&finding["id"]) {
         "settings-differ" => ("settings sync".into(), true),
         "cert-expiry" if is_about("server.crt") || is_about("peer.crt") => {

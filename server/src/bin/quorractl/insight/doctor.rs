@@ -27,7 +27,8 @@ Exit codes:
   2  There is a critical finding, or the request was rejected (for example, --user is needed).
   3  No endpoint is reachable, or the data directory cannot be read.";
 
-/// Members disagree about the membership for a moment while it changes.
+/// The wait before an apparent split brain is checked again. Member lists differ for a moment during a
+/// membership change.
 const MEMBERSHIP_CHANGE_TIME: Duration = Duration::from_secs(1);
 
 const EXPLANATIONS: &str = include_str!("../../../../../docs/reference/findings.md");
@@ -112,7 +113,8 @@ pub(super) fn examine(source: &Source) -> Result<Value, Failure> {
     if let Some(finding) = findings.iter_mut().find(|it| it["id"] == "import-second-writer") {
         add_slipped_keys(finding, &mut survey);
     }
-    // Otherwise they are most likely the members that are reported as down.
+    // Report unreachable endpoints only if all members have responded. Otherwise those endpoints most likely
+    // belong to the members that are already reported as down.
     if answers.silent.is_empty() && !survey.unanswered.is_empty() {
         findings.push(json!({
             "id": "endpoint-down", "level": "warn", "what": "An endpoint is unreachable",
@@ -143,7 +145,11 @@ pub(super) fn examine(source: &Source) -> Result<Value, Failure> {
     Ok(conclude(report, findings))
 }
 
-/// With authentication, the finding names no keys. The import's status has them, and only `root` may read it.
+/// Adds to the finding the keys that were written to the old etcd cluster after an import had blocked writes
+/// there.
+///
+/// With authentication enabled, the member leaves them out of the finding. They are taken from the import's
+/// status, which only `root` may read.
 fn add_slipped_keys(finding: &mut Value, survey: &mut Survey) {
     const LABEL: &str = "Their keys include";
     let Ok(answers) = survey.ask("quorra/import", &json!({}), ANSWER_TIME) else { return };
@@ -197,8 +203,8 @@ fn merge(Answers { told, silent, .. }: &Answers) -> Value {
     let mut best = views.min_by_key(|told| severity(told)).cloned().unwrap_or_default();
     let mut findings = list(&best["findings"]).to_vec();
     let own = told.iter().flat_map(|(name, told)| {
-        // The leader has the latest state of the backup.
-        // A member without data knows itself only by its ID.
+        // Some findings are taken even if they do not name the member: only the leader has the latest state
+        // of the backup, and a member that repairs itself knows its ID but not its name.
         let is_own = move |it: &&Value| {
             it["about"] == *name
                 || text(&it["id"]).starts_with("backup-")
@@ -235,7 +241,8 @@ fn merge(Answers { told, silent, .. }: &Answers) -> Value {
         best["verdict"] = format!("Two histories: {}.", text(&dispute["what"])).into();
         best["level"] = "bad".into();
     }
-    // If the members miss them too and are healthy, they are learners, and this host is not the cause.
+    // If a healthy cluster also reports the unreachable members as down or stuck, they must be learners, and
+    // the cause is not this host's network.
     let are_learners = silent.iter().all(|(name, _)| {
         let mut about = list(&best["findings"]).iter().filter(|it| it["about"] == *name);
         about.any(|it| it["id"] == "member-down" || it["id"] == "learner-stuck")

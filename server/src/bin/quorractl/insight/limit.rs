@@ -139,7 +139,8 @@ fn set(flags: &Flags<'_>, out: &mut dyn Write, silent: &mut Silent) -> Report {
         );
     }
     if !flags.is_set("dry-run") {
-        // A write is sent only once, so a read must find out whether the endpoint speaks gRPC.
+        // Read first, to learn whether the endpoint needs the JSON gateway instead of gRPC. The write could
+        // not fall back, because it is not repeated after a broken connection.
         source.call("quorra/limit/list", &json!({}))?;
         source.call("quorra/limit/set", &limit)?;
         let parts = PARTS.map(|(field, _, unit)| format!("{} {unit}", amount(&limit[field])));

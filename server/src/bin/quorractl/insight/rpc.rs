@@ -30,7 +30,7 @@ const KEEPALIVE_TIME: Duration = Duration::from_secs(10);
 pub(super) struct Rpc {
     dialer: Dialer,
     metadata: Vec<(&'static str, String)>,
-    /// By their endpoints; only those whose last call has succeeded.
+    /// The connections for reuse, by endpoint. One is kept only if its last call has succeeded.
     connections: BTreeMap<String, Connection>,
 }
 
@@ -46,7 +46,7 @@ impl Rpc {
         Self { dialer, metadata: Vec::new(), connections: BTreeMap::new() }
     }
 
-    /// Another one with the same certificates and login.
+    /// A new client with the same certificates and login, and no connections yet.
     pub(super) fn unconnected(&self) -> Self {
         Self { metadata: self.metadata.clone(), ..Self::new(self.dialer.tls.clone()) }
     }
@@ -143,7 +143,7 @@ fn miss(Status { code, message }: Status) -> Miss {
     match code {
         _ if message.starts_with("etcdserver: ") => Miss::Refused(Status { code, message }),
         Code::Unimplemented => Miss::Unserved,
-        // A listener for HTTP alone.
+        // The listener serves only HTTP, and no gRPC.
         Code::Unknown if message.ends_with("404 Not Found") => Miss::Unserved,
         Code::Unavailable | Code::Canceled => Miss::Broken(message.into()),
         _ => Miss::Refused(Status { code, message }),

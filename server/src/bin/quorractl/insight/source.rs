@@ -2,6 +2,8 @@
 //!
 //! It sends requests over gRPC to the endpoint that [`policy`] selects. It falls back to the JSON gateway
 //! where gRPC does not work: behind a proxy, or on a member of an earlier version.
+//!
+//! A *probe* is a linearizable member list request, which shows that an endpoint reaches a quorum.
 
 use std::io::Write;
 use std::time::{Duration, Instant};
@@ -51,7 +53,8 @@ pub(super) struct Source {
     user: Option<(String, String)>,
     password_file: Option<PasswordFile>,
     last_login: Instant,
-    /// The login got no response: the password goes with each call.
+    /// No member has served the login, so each call carries the password (Basic authentication) instead of a
+    /// token.
     pub(super) lacks_token: bool,
 }
 
@@ -160,7 +163,7 @@ impl Source {
         let (current, previous) = file.candidates(password);
         match (self.authenticate_as(&name, &current), previous) {
             (Err(_), Some(previous)) => self.authenticate_as(&name, &previous),
-            // No member has checked the password.
+            // No member has checked the password, so it must not be remembered as the one that works.
             (Ok(()), _) if self.lacks_token => Ok(()),
             (outcome, _) => outcome.map(|()| file.accept(current)),
         }
@@ -174,7 +177,8 @@ impl Source {
                 self.authorize(text(&response["token"]).to_owned());
                 return Ok(());
             }
-            // It may be a v2 user, which `top` needs for v2 keys.
+            // v3 authentication is disabled. Send the password anyway: it may be that of a v2 user, which
+            // `top` needs for v2 keys.
             Some(Err(Miss::Refused(status))) if Cause::of(&status) == Cause::AuthDisabled => {}
             Some(Err(miss)) => return Err(self.failure(miss).failure),
             // Without a leader there is no token, but a member still serves diagnostics with Basic
@@ -255,7 +259,7 @@ impl Source {
         }
     }
 
-    /// The same with connections of its own.
+    /// A copy of this client that shares no connections with it.
     pub(super) fn apart(&self) -> Self {
         Self { at: self.at, ..self.at(self.endpoints.clone()) }
     }
@@ -372,7 +376,7 @@ impl Source {
         })?;
         let told: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         let code = match Status::read(told["code"].to_string().as_bytes(), b"") {
-            // A proxy refuses a large request with this status, and a member with this code.
+            // A proxy rejects an oversized request with HTTP 413. Use the code that a member returns for one.
             _ if answer.status == 413 => Code::InvalidArgument,
             // A proxy cannot reach its member.
             _ if matches!(answer.status, 502..=504) && told["code"].is_null() => Code::Unavailable,
@@ -381,7 +385,8 @@ impl Source {
         match (answer.status, told["message"].as_str().or_else(|| told["error"].as_str())) {
             (200, _) if told.is_object() => Ok(told),
             (404, _) if path.contains("/quorra/") => Err(Miss::Unserved),
-            // etcd refuses a client certificate before it looks at the path. Quorra accepts it for the overview.
+            // etcd's gateway rejects a client certificate with a common name before it looks at the path, so
+            // it returns no 404. Quorra accepts one for the overview, so a rejected overview identifies etcd.
             (400, None)
                 if path.contains("/quorra/")
                     && answer.body.starts_with(b"CommonName of client")
@@ -399,7 +404,7 @@ impl Source {
     }
 }
 
-/// `reasons` are whole lines.
+/// The error that no endpoint is reachable. Each line of `reasons` must end with a newline.
 pub(super) fn nobody_answers(reasons: &str) -> Failure {
     let next = "Pass a running member with --endpoints URL, or check a stopped one with: \
                 quorractl doctor --data-dir DIR";

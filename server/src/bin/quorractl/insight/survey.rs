@@ -1,4 +1,6 @@
 //! Queries all members concurrently, so that an unreachable one does not delay the requests to the others.
+//!
+//! An *overview* is a member's response to `quorra/overview`: its own view of the cluster and its members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread;

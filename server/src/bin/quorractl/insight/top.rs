@@ -36,7 +36,7 @@ const OF_LOAD: &[Column] = &[
     ("DENIED/s", "denied"),
 ];
 
-/// Only by client.
+/// A column that is shown only with `--by client`.
 const COST: Column = ("COST/s", "cost");
 
 const ABOUT: &str = "\
@@ -131,7 +131,7 @@ fn report(source: &mut Source, request: Request<'_>, out: &mut dyn Write) -> Res
     for member in overview["members"].as_array_mut().into_iter().flatten() {
         if silent.iter().any(|(name, _)| member["name"] == *name) {
             member["role"] = "silent".into();
-            // The other members may not have noticed yet, and report no lag.
+            // The other members may not have noticed the failure yet, so do not show their lag of zero.
             let has_no_lag = member["behind"] == 0;
             if let Some(fields) = member.as_object_mut().filter(|_| has_no_lag) {
                 fields.remove("behind");
@@ -206,7 +206,7 @@ fn throttling(before: &Throttled, after: &Throttled) -> String {
     lines.take(ROWS).collect()
 }
 
-/// What can be shown without a token.
+/// Prints the members without the table of requests, which needs an auth token.
 fn members_alone(
     source: &mut Source,
     overview: &Value,
@@ -226,7 +226,8 @@ fn figure(value: &Value) -> f64 {
     value.as_f64().unwrap_or(0.0)
 }
 
-/// The load of all members. One that does not list a name adds its bound to the name's error.
+/// Adds up the members' rows. A member that does not list a name may have missed requests for it, so that
+/// member's error bound is added to the name's margin of error.
 fn sum(answers: &Answers) -> Value {
     let tops = || answers.told.iter().map(|(_, top)| top);
     let [total, error] =

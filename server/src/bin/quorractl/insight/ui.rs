@@ -97,7 +97,7 @@ impl Forwarder {
         self.source.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Moves to an endpoint that answers, and replaces a token that has ended.
+    /// Moves to an endpoint that responds, and logs in again if the auth token has expired.
     fn refresh(&self) {
         let mut own = self.source().apart();
         // The relayed request shows any failure to the user.
@@ -105,7 +105,8 @@ impl Forwarder {
         *self.source() = own;
     }
 
-    /// A client for one request. Responses are relayed unread, so the token is tried first.
+    /// A client for one request. Responses are relayed without being parsed, so an expired token would go
+    /// unnoticed. It is therefore checked first, with a separate request.
     fn client(&self, needs_token: bool) -> (Client, Endpoint) {
         if needs_token && self.source().has_password() {
             self.refresh();

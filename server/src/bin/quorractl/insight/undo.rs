@@ -27,9 +27,9 @@ use crate::restore_point::{self, key_file_flag, metadata_flag, series_flag};
 use crate::v3::request_bytes_max;
 use crate::{endpoints, go};
 
-/// The keys of one read, and of one transaction if they do not all fit into one.
+/// The most keys in one range read, and in one transaction if the undo must be split into several.
 const BATCH: usize = 50;
-/// How many of the keys to be deleted are shown before the question.
+/// How many keys a warning or the confirmation prompt lists.
 const SHOWN_KEYS: usize = 20;
 const TOO_LONG_AGO: &str = "Error: that revision has been compacted, so it cannot be restored. If there is a backup, use --from-backup";
 const UNDATED: &str = "came from a snapshot without timestamps, so it may be newer than";
@@ -172,7 +172,8 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     }
 }
 
-/// A prefix without a final slash may be meant, but often comes from a typo or an unset variable.
+/// Warns if a prefix such as `/app` also reaches keys outside `/app/`, or is empty. That may be intended, but
+/// often comes from a typo or an unset variable.
 fn warn_of_reach(prefix: &[u8], steps: &[Reversal]) {
     if prefix.ends_with(b"/") {
         return;

@@ -130,8 +130,10 @@ pub(super) fn member(
     ))
 }
 
-/// The keys stay, so each certificate is replaced by one rename and always matches its key. The old
-/// certificate is kept, because revoking a key takes all its serial numbers.
+/// Runs `cert renew`. The private keys stay, so each certificate is replaced by one rename and always matches
+/// its key.
+///
+/// The old certificate is kept, because revoking a key needs the serial numbers of all its certificates.
 pub(super) fn renew(directory: &Directory, days: u16, flags: &Flags<'_>) -> Result<String, String> {
     let suffix = random_hex(4).map_err(|error| error.to_string())?;
     let (mut files, mut renames) = (NewFiles::default(), Vec::new());

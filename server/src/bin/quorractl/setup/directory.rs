@@ -69,13 +69,13 @@ impl Directory {
         }
     }
 
-    /// Waits for other commands, so that none undoes another's revocation. None if the directory does
-    /// not exist yet, or its file system cannot lock it.
+    /// Locks the directory, so that concurrent commands cannot overwrite each other's CRL changes. `None` if
+    /// the directory does not exist yet, or its file system cannot lock it.
     pub(super) fn lock(&self) -> Option<File> {
         File::open(&self.0).ok().filter(|directory| directory.lock().is_ok())
     }
 
-    /// Sorted.
+    /// The names of the members that have a subdirectory in `members`, sorted.
     pub(super) fn member_names(&self) -> Result<Vec<String>, Error> {
         if !is_cluster_directory(&self.0) {
             return Err(Error::NoCluster(self.quoted("")));
@@ -143,7 +143,8 @@ pub(super) fn replace(path: &Path, mode: u32, content: &[u8]) -> Result<(), Erro
     write().map_err(|error| Error::Write(path.into(), error))
 }
 
-/// A name becomes part of paths, of settings that a shell reads, and of a common name of 64 bytes.
+/// Validates the name of a member or client. It becomes part of paths, of settings that a shell reads, and of
+/// a certificate's common name, which has at most 64 bytes including `member:`.
 pub(super) fn checked_name(name: &str) -> Result<&str, String> {
     let is_valid = name.len() <= 57
         && name.starts_with(|c: char| c.is_ascii_alphanumeric())

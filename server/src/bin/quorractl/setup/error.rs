@@ -27,7 +27,7 @@ pub(super) enum Error {
     Empty,
     #[error("{1} revokes certificates, but settings.env names no CRL. Add the line {0}={1}")]
     UnusedCrl(&'static str, &'static str),
-    /// In the server's words.
+    /// Holds the reason, usually the message that the server would print for these settings.
     #[error("the shared settings are invalid: {0}")]
     Invalid(String),
     #[error("{path} lacks a peer URL, or the name that its directory has. Correct it, or move its directory away", path = .0.display())]

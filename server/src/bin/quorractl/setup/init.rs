@@ -107,7 +107,8 @@ pub(super) fn run(directory: &Directory, days: u16, flags: &Flags<'_>) -> Result
 /// The text of the shared settings, and the files that it names.
 fn shared_settings(flags: &Flags<'_>) -> Result<(String, Files), Error> {
     const KEY_FILE: &str = "backup.key";
-    // It is not among the defaults, which also apply to the directories of older clusters.
+    // This setting is only for new clusters. `shared::DEFAULTS` also applies to existing directories that
+    // have no `settings.env`.
     const CERT_AUTH: &str = "ETCD_HTTP_API_CERT_AUTH=true\n";
     let (mut text, mut named) = ([shared::DEFAULTS, CERT_AUTH].concat(), Files::new());
     for flag in ["backup-to", "audit-log", "backup-key-file"] {

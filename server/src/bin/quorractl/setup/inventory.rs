@@ -17,13 +17,13 @@ pub(super) enum Kind {
     Ca,
     Member,
     Client,
-    /// From before a renewal.
+    /// An old certificate that `cert renew` has replaced and kept.
     Replaced,
 }
 
 pub(super) struct Entry {
     pub(super) kind: Kind,
-    /// Of the member or client.
+    /// The name of the member or client. Empty for the other kinds.
     pub(super) name: String,
     pub(super) path: PathBuf,
 }
@@ -51,7 +51,7 @@ pub(super) fn entries(directory: &Directory) -> Result<Vec<Entry>, Error> {
     Ok(all)
 }
 
-/// The serial numbers in the CRL that the shared settings name for one side.
+/// The serial numbers in the client or peer CRL that `settings.env` names.
 pub(super) fn revoked(directory: &Directory, side: Side) -> Result<BTreeSet<Vec<u8>>, Error> {
     match shared::assignments(&Shared::text(directory)?)?.get(side.crl_variable()) {
         Some(path) => Ok(revoked_serials(&directory.join(path))?),

@@ -1,4 +1,6 @@
 //! One member's address, certificates and settings.
+//!
+//! A *side* is either the client listener or the peer listener. Each has its own CA.
 
 use std::fs;
 use std::net::IpAddr;
@@ -40,7 +42,8 @@ impl Member {
         Ok(Self { name: checked_name(name)?.into(), host: host(address)?, port })
     }
 
-    /// The members whose settings are in the directory, in the form in which they were written.
+    /// The members in the cluster's directory. One is skipped if its `quorra.env` no longer has a name and a
+    /// client URL in the generated form.
     pub(super) fn all_in(directory: &Directory) -> impl Iterator<Item = Self> {
         let entries = fs::read_dir(directory.join("members")).into_iter().flatten().flatten();
         entries.filter_map(|entry| {
@@ -78,7 +81,8 @@ impl Member {
         self.host == "localhost" || self.ip().is_some_and(|ip| ip.is_loopback())
     }
 
-    /// A member cannot listen on a DNS name.
+    /// The IP address to listen on. A member cannot listen on a DNS name, so it then uses all interfaces, or
+    /// loopback for `localhost`.
     fn listen_host(&self) -> &str {
         match self.ip() {
             Some(_) => &self.host,
@@ -120,7 +124,8 @@ impl Member {
         Ok(())
     }
 
-    /// The settings in both forms. `initial` has those for the first start.
+    /// The member's settings, both as `quorra.env` and as `quorra.yaml`. `initial` has the flags for its
+    /// first start.
     pub(super) fn settings(&self, directory: &Directory, initial: &[(&str, Value)]) -> OwnSettings {
         let listen = |scheme, offset| json!(url(scheme, self.listen_host(), self.port + offset));
         let settings = [

@@ -1,4 +1,5 @@
-//! `settings sync`: copies the shared settings into each member's directory, so that it runs alone.
+//! `settings sync`: copies the shared settings into each member's directory, so that the directory has all
+//! that its member needs.
 //!
 //! The copied lines are marked in `quorra.env` and `quorra.yaml`. All other lines are the member's own.
 //! They are never changed, and take precedence.
@@ -17,7 +18,7 @@ use super::shared::{self, Shared};
 use crate::flags::{Flags, verb};
 use crate::new_files::PRIVATE;
 
-/// `install` looks for these two as well.
+/// The markers around the copied lines in `quorra.env`. The script `install.sh` depends on them too.
 const BEGIN: &str = "# BEGIN settings.env";
 const END: &str = "# END settings.env";
 const YAML_MARK: &str = "  # from settings.env";

@@ -56,25 +56,26 @@ const NOT_SHARED: [&str; 9] = [
     "join-history",
     "overrule-history",
 ];
-/// Stands in a value for the directory of a member's files. No line can contain it.
+/// A placeholder in a value for the directory of a member's files. The parser rejects NUL, so no real value
+/// contains it.
 const HOME: char = '\0';
 
 /// Contents by their relative paths.
 pub(super) type Files = BTreeMap<String, Vec<u8>>;
 
 pub(super) struct Shared {
-    /// By variable, as the file has them.
+    /// Each variable's value, as `settings.env` has it.
     pub(super) given: BTreeMap<String, String>,
-    /// The same, with the paths of the copies.
+    /// Like `given`, but each file's path is replaced by that of its copy in a member's directory.
     values: BTreeMap<String, String>,
     /// The copies for a member's directory.
     pub(super) files: Files,
-    /// The file's SHA-256.
+    /// The SHA-256 of `settings.env`.
     pub(super) digest: String,
 }
 
 impl Shared {
-    /// A directory of version 0.3.0 has no such file, and its members have the defaults.
+    /// Reads `settings.env`. A directory written by version 0.3.0 has no such file, and gets `DEFAULTS`.
     pub(super) fn text(directory: &Directory) -> Result<Vec<u8>, Error> {
         let path = directory.join(SETTINGS_FILE);
         match fs::read(&path) {

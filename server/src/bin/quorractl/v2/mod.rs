@@ -27,7 +27,7 @@ const BAD_CONNECTION: u8 = 2;
 const SERVER_ERROR: u8 = 4;
 const NOT_HEALTHY: u8 = 5;
 
-/// What they mean, for the man page and the reference.
+/// The meaning of each exit code, for the man page and the reference.
 pub(crate) const EXIT_CODES: [(u8, &str); 5] = [
     (BAD_ARGUMENTS, "The arguments are invalid, or a member, user, role or auth request failed."),
     (BAD_CONNECTION, "The cluster is not reachable."),

@@ -82,7 +82,7 @@ fn contents(flags: &Flags<'_>, verifies: bool, out: &mut dyn Write) -> Result<Co
         [source] if verifies || endpoints::given(flags).is_empty() => {
             (source.into(), String::new())
         }
-        // After a disaster there is no cluster to ask.
+        // Ignore an error: the backup must be usable even if its cluster is lost.
         [source] => (source.into(), ask().map(|status| status.series).unwrap_or_default()),
         _ => return Err(failed(BAD_ARGUMENTS, "this subcommand takes at most one backup")),
     };

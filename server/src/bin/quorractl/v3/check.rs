@@ -25,7 +25,7 @@ use load::{Load, Measured};
 
 /// The loads of `check perf`, from small to very large: writes a second, and clients.
 const RATES: [(u32, usize); 4] = [(150, 50), (1_000, 200), (8_000, 500), (15_000, 1_000)];
-/// How long each lasts.
+/// How long `check perf` runs.
 const TIME: Duration = Duration::from_secs(60);
 /// The loads of `check datascale`: keys, and clients.
 const SCALES: [(u64, usize); 4] =

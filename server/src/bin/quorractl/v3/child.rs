@@ -21,7 +21,8 @@ use crate::v3::{ERROR, failed, job};
 
 pub(super) const FORWARDED: [Signal; 6] =
     [Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2, Signal::ALARM, Signal::WINCH];
-/// Its stdin is closed if quorractl is killed. The program would otherwise keep running unsupervised.
+/// A shell script that sends SIGTERM to the program's process group (`$0`) when its stdin is closed. So the
+/// program does not run on unsupervised if quorractl is killed.
 const GUARD: &str = r#"read -r line; kill -s TERM -- "-$0""#;
 
 /// Signals that no longer end this process.
@@ -48,7 +49,7 @@ pub(super) struct Child {
     process: process::Child,
     group: Option<Pid>,
     forwarded: Signals,
-    /// None on a host without `/bin/sh`.
+    /// The shell that runs `GUARD`. `None` on a host without `/bin/sh`.
     guard: Option<process::Child>,
     /// The descendants of quorractl that do not belong to the program.
     unrelated: Vec<Pid>,
@@ -69,7 +70,8 @@ impl Child {
             .map_err(|error| failed(ERROR, go::start_error(&program.to_string_lossy(), &error)))?;
         let group = job::pid_of(&process);
         job::adopt_group(group);
-        // Only now, so that the program inherits what `nohup` ignores.
+        // Install handlers only after the spawn. Otherwise the program would not inherit that `nohup` ignores
+        // SIGHUP.
         let forwarded = Signals::catch(forwarded)?;
         let guard = process.id().and_then(|group| {
             let mut shell = Command::new("/bin/sh");
@@ -121,7 +123,7 @@ impl Child {
             let _gone = guard.kill().await;
         }
         let status = self.process.wait().await?;
-        // As in a shell.
+        // As in a shell, death by a signal gives 128 plus the signal's number.
         let code = status.code().or_else(|| Some(128 + status.signal()?));
         match code.and_then(|code| u8::try_from(code).ok()).unwrap_or(ERROR) {
             0 => Ok(()),
@@ -130,7 +132,8 @@ impl Child {
     }
 }
 
-/// Without a process table, only the program's group can be found. Returns whether it needed SIGKILL.
+/// Stops the program's process group, on a host where its descendants cannot be listed. Returns whether that
+/// needed SIGKILL.
 async fn stop_group(group: Pid, deadline: Instant) -> bool {
     let _gone = kill_process_group(group, Signal::TERM);
     while test_kill_process_group(group).is_ok() {

@@ -1,5 +1,9 @@
 //! `import status`, `finish`, `abort` and `end-watch`. The cluster does the work, so an interrupted
 //! command changes nothing about it, and can be run again.
+//!
+//! An import copies a running etcd cluster, the *source*. `finish` *fences* the source: it raises an alarm
+//! there that blocks writes. After `finish` or `abort`, the leader keeps checking the source until
+//! `end-watch`.
 
 mod renewals;
 
@@ -135,8 +139,11 @@ fn ask(client: &Client, action: &str) -> Result<ImportResponse, CallError> {
     client.call("quorra.Admin/Import", &ImportRequest { action: action.into() }, Kind::Write)
 }
 
-/// The caller has ruled out renewals, which can take longer than one request, or was given `--force`.
-/// Version 0.3.0 never refuses, and does not know the forced action, so the plain one is tried first.
+/// Ends the checks of the source, by force if necessary.
+///
+/// Force is justified: the caller has ruled out lease renewals at the source, which takes longer than one
+/// request, or was given `--force`. The plain action is tried first, because version 0.3.0 knows only that
+/// one, and never refuses it.
 fn end_watch(client: &Client) -> Result<ImportResponse, CallError> {
     match ask(client, "end-watch") {
         Err(CallError::Refused(refusal)) if refusal.code == Code::FailedPrecondition => {
@@ -179,7 +186,7 @@ fn drive(client: &Client, action: &str, status: &mut ImportResponse) -> Result<(
         let retries =
             has_failed && status.outdated && status.attempts - attempts_before < ATTEMPTS_MAX;
         let next = match (action, status.phase.as_str()) {
-            // The leader looks for a fence that has arrived late.
+            // Wait for the leader to check the source: a delayed request may have fenced it after the abort.
             (_, "aborted")
                 if status.watching
                     && !status.unverified.is_empty()
@@ -191,7 +198,8 @@ fn drive(client: &Client, action: &str, status: &mut ImportResponse) -> Result<(
             (_, "following" | "loading") if has_failed && !retries => {
                 return Err(format!("finish has failed: {}", status.failure));
             }
-            // A request that cannot be carried out now would fence the source at some later time.
+            // Request `finish` only while nothing blocks the import. Otherwise the request would stay
+            // pending, and fence the source at an unexpected time.
             ("finish", "following") if status.problem.is_empty() => "finish",
             ("abort", phase) if !has_asked || phase != "releasing" => "abort",
             _ => "status",
@@ -253,7 +261,8 @@ fn delay(status: &ImportResponse, retries: bool) -> Option<String> {
     }
 }
 
-/// Where a fenced source can be reached, as one word for a shell. A load balancer may have dropped it.
+/// The source's endpoints, as one shell word. Its members' own URLs are preferred, because a load balancer
+/// may have dropped fenced members.
 fn source_members(status: &ImportResponse) -> String {
     let members = status.source_member_urls.join(",");
     shell::quote(&go::visible(if members.is_empty() { &status.source } else { &members }))
@@ -342,7 +351,8 @@ fn print(status: &ImportResponse, out: &mut dyn Write) -> Outcome {
     Ok(())
 }
 
-/// What the source of a finished import still does.
+/// Prints what the leader has seen at the source since the import finished: writes, watchers and lease
+/// renewals.
 fn print_watch(status: &ImportResponse, out: &mut dyn Write) -> Outcome {
     let list = |items: &[String]| {
         let more = if items.len() >= IMPORT_LISTED_MAX { ", and perhaps more" } else { "" };

@@ -1,8 +1,9 @@
 //! Stops the command of `lock` or `catalog register`, with all processes that it has started.
 //!
-//! `lock`'s command stays in quorractl's process group, so that Ctrl-C and a supervisor's signals reach it. Its
-//! processes are therefore found by their parents. Where orphans cannot be adopted, it shares a new process
-//! group with its watchdog instead, and quorractl forwards SIGINT and SIGTERM.
+//! `lock`'s command stays in quorractl's process group, so that Ctrl-C and a supervisor's signals reach it.
+//! Its processes are therefore found by their parent PIDs, and quorractl adopts those whose parent exits. On
+//! a system without such adoption, the command shares a new process group with its watchdog (the helper
+//! process that starts it) instead, and quorractl forwards SIGINT and SIGTERM.
 
 use std::convert::Infallible;
 use std::io::{self, Write};
@@ -29,11 +30,13 @@ pub(super) async fn reap_orphans(own_children: &[Pid]) -> Infallible {
     reap_orphans_except(|pid| own_children.contains(&pid)).await
 }
 
-/// The same for a caller whose own children change.
+/// Like `reap_orphans`, for a caller whose own children change. `is_own` selects those, which the caller
+/// reaps itself.
 pub(super) async fn reap_orphans_except(is_own: impl Fn(Pid) -> bool) -> Infallible {
     if let Ok(mut exits) = signal(SignalKind::child()) {
         loop {
-            // Most exits are those of health checks. Let their owner collect them, and spare the scan.
+            // Most exits are those of health checks. Give the code that started them time to reap them, which
+            // avoids a scan of the process table.
             sleep(POLL).await;
             reap(&is_own);
             if exits.recv().await.is_none() {
@@ -51,7 +54,8 @@ fn reap(is_own: impl Fn(Pid) -> bool) {
     if matches!(waitid(WaitId::All, peek), Ok(None) | Err(rustix::io::Errno::CHILD)) {
         return;
     }
-    // One of the caller's own children can hide the others from that call.
+    // `waitid` shows only one exited child. If that is the caller's own, it hides the others, so scan the
+    // process table.
     for process in processes().unwrap_or_default() {
         if process.has_exited && process.parent == getpid() && !is_own(process.id) {
             collect(process.id);
@@ -95,7 +99,8 @@ pub(super) async fn stop(command: Option<Pid>, spared: &[Pid], grace: Duration) 
     !send_to_all(running, Signal::KILL).is_empty()
 }
 
-/// Kills a job whose ancestors have died: the command, the marked processes, and their descendants.
+/// Kills the command, the processes that `is_marked` selects, and all their descendants, after quorractl and
+/// the watchdog have died.
 pub(super) fn kill_abandoned(command: Option<Pid>, is_marked: impl Fn(Pid) -> bool) {
     let running = || {
         let mut others = processes().unwrap_or_default();
@@ -103,12 +108,14 @@ pub(super) fn kill_abandoned(command: Option<Pid>, is_marked: impl Fn(Pid) -> bo
         let marked = others.extract_if(.., |it| is_marked(it.id)).map(|it| it.id);
         with_descendants(command.into_iter().chain(marked).collect(), others)
     };
-    // Nothing adopts orphans now, so each parent stays alive until all its children are found.
+    // Nothing adopts orphans now, so the children of a killed process could not be found. Freeze all
+    // processes first, and kill them afterwards.
     send(command.as_slice(), Signal::STOP);
     send(&send_to_all(running, Signal::STOP), Signal::KILL);
 }
 
-/// Returns the receivers. It looks again, since a process can start another just before the signal.
+/// Signals all `running` processes, and returns them. Repeats until it finds no new one, because a process
+/// can fork just before the signal.
 fn send_to_all(running: impl Fn() -> Vec<Pid>, signal: Signal) -> Vec<Pid> {
     let mut receivers = Vec::new();
     loop {

@@ -1,7 +1,7 @@
 //! Keeps a lease alive by renewing it after a third of its TTL, at any endpoint that responds.
 //!
-//! A member that hangs must not cost the lease. So when a renewal is slow, another one begins at the next
-//! endpoint beside it, and the first response counts.
+//! A member that hangs must not make the lease expire. So when a renewal is slow, another one is sent to the
+//! next endpoint concurrently, and the first response counts.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ struct Renewal {
 pub(super) struct KeepAlive {
     client: Client,
     lease: i64,
-    /// The one that has served the last renewal, until the next one begins.
+    /// The stream that has served the last renewal. The next attempt reuses it.
     stream: Option<Stream>,
     attempts: JoinSet<Result<Option<Renewal>, CallError>>,
     next_attempt: Instant,
@@ -77,12 +77,13 @@ impl KeepAlive {
         }
     }
 
-    /// The same, but the first renewal may take until `end`.
+    /// Lets the first renewal take until `end`, instead of `FIRST`.
     pub(super) fn lasting_until(self, end: Instant) -> Self {
         Self { deadline: watch::Sender::new(end), ..self }
     }
 
-    /// Makes the lease count as gone this long before its end. Returns that time, as renewals move it.
+    /// Makes the lease count as gone `margin` before it expires. The returned channel has that deadline,
+    /// which each renewal updates.
     pub(super) fn keep_margin(&mut self, margin: Duration) -> watch::Receiver<Instant> {
         self.deadline.send_modify(|deadline| *deadline = *deadline + self.margin - margin);
         self.margin = margin;
@@ -93,7 +94,7 @@ impl KeepAlive {
     pub(super) async fn renewed(&mut self) -> Option<LeaseKeepAliveResponse> {
         sleep_until(self.due).await;
         let deadline = *self.deadline.borrow();
-        // The member counts the TTL from some time after the request was sent.
+        // The TTL is counted from `asked`. That is safe, because the member starts to count it later.
         let Renewal { stream, asked, answer } = timeout_at(deadline, self.renew()).await.ok()?;
         (self.stream, self.is_gone) = (Some(stream), answer.ttl <= 0);
         let time = Duration::from_secs(u64::try_from(answer.ttl).ok().filter(|ttl| *ttl > 0)?);
@@ -102,7 +103,7 @@ impl KeepAlive {
         Some(answer)
     }
 
-    /// Waits until it is gone.
+    /// Renews the lease until it is gone, or could not be renewed in time.
     pub(super) async fn ended(&mut self) {
         while self.renewed().await.is_some() {}
     }
@@ -119,7 +120,8 @@ impl KeepAlive {
     }
 
     async fn renew(&mut self) -> Renewal {
-        // The first retry is immediate: an expired token must not cost a short lease its time.
+        // The first retry is immediate, so that a short lease does not run out just because the auth token
+        // has expired.
         let mut pause = Duration::ZERO;
         loop {
             let has_room = self.attempts.len() < self.client.endpoints.len();
@@ -173,7 +175,7 @@ async fn attempt(
         None => client.pinned_stream("etcdserverpb.Lease/LeaseKeepAlive", &[]).await?,
     };
     let asked = Instant::now();
-    // The response repeats any error.
+    // If sending fails, reading the response returns the error too.
     let _over = call.send(&LeaseKeepAliveRequest { id: lease }, false);
     match call.next().await {
         Ok(Some(answer)) => Ok(Some(Renewal { stream: (at, call), asked, answer })),

@@ -1,4 +1,6 @@
 //! `lock`: holds a lock until Ctrl-C, or while a command runs.
+//!
+//! The command runs under a *watchdog*, a helper process that stops it if quorractl is killed or frozen.
 
 use std::ffi::OsStr;
 use std::io::Write;
@@ -102,7 +104,8 @@ async fn execute(
     grace: Duration,
 ) -> Outcome {
     let deadlines = place.give_up_before_expiry(grace + watchdog::DELAY_MAX);
-    // A script may have started them before it executed quorractl.
+    // Spare the descendants that exist already: a script may have started them before it called `exec` on
+    // quorractl.
     let unrelated = job::descendants(&[]).unwrap_or_default();
     job::adopt_orphans();
     let (mut command, mut socket) = watchdog::command(grace)?;
@@ -140,7 +143,7 @@ async fn execute(
     match (code, cause) {
         (_, Some(cause)) => Err(lost(&cause)),
         (Some(0), None) => Ok(()),
-        // It has been reported.
+        // The failure has already been reported on stderr, so only pass on the exit code.
         (code, None) => {
             let code = code.and_then(|it| u8::try_from(it).ok()).unwrap_or(ERROR);
             Err(Failure { code, message: String::new() })

@@ -292,7 +292,8 @@ impl Mirror<'_> {
         self.copied += self.waiting.len() as u64;
         let success = std::mem::take(&mut self.waiting);
         let request = TxnRequest { success, ..TxnRequest::default() };
-        // As in etcdctl, there is no time limit: a new run would not see what was deleted meanwhile.
+        // As in etcdctl, there is no time limit. Giving up would force a new run, whose initial copy does not
+        // delete the keys that were deleted at the source meanwhile.
         let done = wait(self.destination.ask("etcdserverpb.KV/Txn", &request, Kind::Write));
         Ok(done.map(|_: TxnResponse| ())?)
     }

@@ -199,7 +199,7 @@ fn json(answer: &dyn Declared, style: Style) -> String {
     go::json(&Json(answer, if style.hexadecimal { Dialect::EtcdctlHex } else { Dialect::Etcdctl }))
 }
 
-/// The list.
+/// The result of `member list`.
 struct Members(MemberListResponse);
 
 impl Printable for Members {
@@ -271,7 +271,7 @@ impl Printable for MemberAddResponse {
 /// What was done to a member.
 struct Changed {
     id: u64,
-    /// The words before the cluster's id.
+    /// The action for the message, such as "removed from".
     done: &'static str,
     answer: MemberListResponse,
 }

@@ -68,7 +68,7 @@ const BAD_FEATURE: u8 = 4;
 const INTERRUPTED: u8 = 5;
 const BAD_ARGUMENTS: u8 = 128;
 
-/// What they mean, for the man page and the reference.
+/// The meaning of each exit code, for the man page and the reference.
 pub(crate) const EXIT_CODES: [(u8, &str); 6] = [
     (ERROR, "The request failed or timed out, or a subcommand or flag is unknown."),
     (BAD_CONNECTION, "Logging in failed, or a lease could not be read or renewed."),

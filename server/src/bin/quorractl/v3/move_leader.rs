@@ -41,7 +41,8 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
 
 /// The index of the leader's endpoint, and its member ID.
 async fn find_leader(client: &Client) -> Result<Option<(usize, u64)>, CallError> {
-    // A member that is cut off may still take itself for the leader.
+    // First select an endpoint that reaches a quorum: a partitioned member may still take itself for the
+    // leader.
     client.select().await;
     let leader = status(client).await?.leader;
     let attempt = |at: usize| async move {

@@ -66,7 +66,7 @@ pub(super) fn request(
             value
         }
     };
-    // An empty ID is an error: the key would never expire.
+    // An empty `--lease` is an error. Treating it as no lease would write a key that never expires.
     let lease = go::parse_int(flags.texts("lease").pop().unwrap_or("0"), 16);
     Ok(PutRequest {
         key: key.to_vec().into(),

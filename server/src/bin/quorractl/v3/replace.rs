@@ -139,7 +139,7 @@ pub(super) fn retire(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
         _ => return bad("member retire needs the names of members, or --keep"),
     };
     let is_json = is_json(flags)?;
-    // A login needs quorum, and --keep may succeed without.
+    // With --keep, do not log in yet: a login needs a quorum, and --keep may succeed without one.
     let client =
         if kept.is_empty() { Client::open(flags, out)? } else { Client::prepare(flags, out)? };
     let sockets = Sockets::of_client(&client);

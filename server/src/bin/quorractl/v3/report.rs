@@ -1,4 +1,4 @@
-//! Output of `config` and `catalog`, which may contain other people's text.
+//! Output of `config` and `catalog`, which may contain untrusted text from keys and values.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;

@@ -201,7 +201,8 @@ fn check_working_directory(config: &Config) -> Outcome {
         );
         return Err(failed(BAD_ARGUMENTS, text));
     }
-    // This is a copy of what `init` has written. Other setups may install their certificates later.
+    // This setting suggests a config file from `quorractl init`, which also writes the certificates. Other
+    // setups may install theirs after the restore, so a missing one proves nothing there.
     if config.bootstrap_requires_all_members
         && let Some(missing) = certificates.find(|it| it.is_relative() && !it.exists())
     {
@@ -222,7 +223,8 @@ fn check_working_directory(config: &Config) -> Outcome {
     Ok(())
 }
 
-/// Whether the member is empty, and has no running cluster to join. The member's log says whom it waits for.
+/// Whether the member has no data, and no running cluster to join. This may wait for the other members, so it
+/// starts the member's logging, which names them.
 fn is_new(config: &Config) -> Result<bool, Failure> {
     if !Member::is_new(config) {
         return Ok(false);

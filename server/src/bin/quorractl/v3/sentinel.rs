@@ -1,8 +1,12 @@
 //! Stops the command of `lock` if quorractl and its watchdog fail together.
 //!
-//! Both run the same binary and have the command in their arguments, so one `pidof` or `pkill -f` selects
-//! both. The sentinel is a shell that shares neither with them. It waits on a pipe from the watchdog, and
-//! executes quorractl again if the watchdog dies. A kernel timer kills a watchdog that is frozen.
+//! The *watchdog* is the helper process that starts the command, and stops it if quorractl fails. The *job*
+//! is the command with all processes that it starts.
+//!
+//! quorractl and the watchdog run the same binary and have the command in their arguments, so one `pidof` or
+//! `pkill -f` selects both. The sentinel is a shell, which neither search matches. It waits on a pipe from
+//! the watchdog, and executes quorractl again if the watchdog dies. A kernel timer kills a watchdog that is
+//! frozen.
 //!
 //! By then the job's processes have lost their common ancestor, so they are found by a mark: a unique value
 //! of `RLIMIT_LOCKS`. Linux ignores that limit, and children inherit it even if they clear their
@@ -26,14 +30,15 @@ use crate::failure::{Failure, Outcome};
 
 /// The first argument of the quorractl that a sentinel executes.
 pub(crate) const ROLE: &str = "--internal-lock-sentinel";
-/// Stdout is the open binary, which an upgrade cannot replace. The last line of stdin is the command's PID.
+/// The sentinel's script on Linux. Its stdout is an open descriptor of quorractl's binary, which stays
+/// executable even if an upgrade replaces the file. The last line of stdin is the command's PID.
 const SCRIPT: &str = r#"trap '' HUP INT QUIT TERM; while read -r line; do pid=$line; done
 exec /proc/self/fd/1 "$@" "$ROLE" "$MARK" "$pid""#;
-/// `$0` is the process group, and `$1` the report.
+/// The sentinel's script on other systems. `$0` is the process group to kill, and `$1` the message to print.
 const GROUP_SCRIPT: &str = r#"trap '' HUP INT QUIT TERM; while read -r line; do :; done
 kill -s KILL -- "-$0" 2>/dev/null && echo "$1" >&2"#;
 const KILLED: &str = "The watchdog of quorractl lock has died, so its command was killed.";
-/// No configured limit is as high as a mark.
+/// The lowest mark. It is far above any `RLIMIT_LOCKS` that an administrator would set.
 const MARK_MIN: u64 = 1 << 62;
 /// A process that forks and exits at once can escape one search of `/proc`.
 const SEARCHES: usize = 10;
@@ -66,7 +71,8 @@ impl Sentinel {
         self.shell.as_ref().map(Pid::from_child)
     }
 
-    /// Names the command, or none once its PID can be reused.
+    /// Sends the command's PID to the sentinel. Pass `None` once the command has exited, because its PID can
+    /// be reused.
     pub(super) fn set_command(&self, command: Option<Pid>) {
         if let Some(mut pipe) = self.shell.as_ref().and_then(|it| it.stdin.as_ref()) {
             let _was_killed = writeln!(pipe, "{}", Pid::as_raw(command));
@@ -105,7 +111,8 @@ fn start_shell() -> io::Result<Child> {
 fn set_mark() -> u64 {
     let time = watchdog::clock();
     let mark = MARK_MIN | u64::from(std::process::id()) << 32 | u64::from(time.subsec_nanos());
-    // Under a hard limit, only the command and its descendants are found.
+    // This fails if the hard limit is below the mark. The sentinel then finds only the command and its
+    // descendants.
     let _exceeds_hard_limit = os::set_lock_limit(mark);
     mark
 }

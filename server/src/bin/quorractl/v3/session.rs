@@ -32,7 +32,7 @@ const DESCEND: i32 = 2;
 const BY_CREATION: i32 = 2;
 /// The pause before a failed check of the own key is repeated.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Why a place is lost whose key no longer exists.
+/// The cause that is reported when a place's key no longer exists.
 pub(super) const KEY_GONE: &str = "its lease has ended, or its key was deleted";
 
 /// SIGINT and SIGTERM.
@@ -69,7 +69,7 @@ pub(super) struct Place {
     /// The revision at which the key was seen to be first, or its create revision if the queue was empty.
     /// Every earlier holder's key was deleted by then, so this is higher than theirs.
     pub(super) reached: i64,
-    /// The queue was empty when it was taken.
+    /// The queue was empty when this place joined it.
     was_first: bool,
 }
 
@@ -179,14 +179,15 @@ impl Place {
         let (method, asked) = ("etcdserverpb.KV/DeleteRange", self.client.pinned());
         let left = self.client.ask::<DeleteRangeResponse>(method, &request, Kind::Write);
         let mut left = pin!(self.client.within(self.client.command_timeout(), left));
-        // A client's limit can delay the deletion for longer than the TTL, so the renewals go on.
+        // A per-client rate limit can delay the deletion for longer than the TTL, so keep renewing the lease.
         let left = tokio::select! {
             left = &mut left => left,
             () = self.lease.ended() => left.await,
         };
         match left {
             Ok(left) => Ok(left.deleted > 0),
-            // A client's limit can refuse the deletion, but not a revocation.
+            // A per-client rate limit can reject the deletion, but never a lease revocation, which also
+            // removes the key.
             Err(error) => {
                 // The member may also be hanging, so try another one.
                 self.client.pass_over(asked);

@@ -34,7 +34,7 @@ pub(super) fn plans(
     let ours = ClusterId(ours.unwrap_or_default());
     let point = wanted.load_with(&restore_point::access(flags)?, Some(ours));
     show("");
-    // The advice names the flag of `restore`.
+    // The error may suggest `--at-revision`, a flag of `restore`. In `undo`, that flag is `--rev`.
     let point = point.map_err(|reason| {
         Failure::new(ERROR, format!("Error: {}", reason.replace("--at-revision", "--rev")))
     })?;
@@ -93,7 +93,8 @@ fn goal(flags: &Flags<'_>) -> Result<Goal, Failure> {
     }
 }
 
-/// As the gateway would give it. Its revision is left out, because the backup may be another cluster's.
+/// A key of the backup in the gateway's JSON format. Its revision is -1, which matches no live key, because
+/// the backup may be another cluster's.
 fn as_json(record: &Record) -> Value {
     let value = (!record.value().is_empty()).then(|| encoded(record.value()));
     let lease = (record.lease() != 0).then(|| record.lease().to_string());

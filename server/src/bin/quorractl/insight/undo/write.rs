@@ -21,7 +21,8 @@ use crate::failure::Failure;
 const BATCH_BYTES: usize = 512 << 10;
 /// How often the comparisons of ranges may fail.
 const ATTEMPTS_MAX: usize = 20;
-/// So many comparisons fit beside 4,000 writes within the default `--max-txn-ops`.
+/// The most range comparisons in one transaction. They fit beside 4,000 writes within the default
+/// `--max-txn-ops`.
 const RANGES_MAX: usize = 30;
 const CONTENDED: &str = "Error: other clients keep writing to the prefix, so nothing was changed. Pause \
                          them, or revert narrower prefixes";
@@ -32,7 +33,7 @@ pub(super) struct Done<'a> {
     pub(super) written: Vec<&'a Reversal>,
     /// Another client has changed these keys, so they were left alone.
     pub(super) lost: Vec<&'a Reversal>,
-    /// Why the others were not tried.
+    /// The error that stopped the undo before all keys were handled.
     pub(super) failure: Option<Failure>,
     /// The writes were divided among several transactions.
     pub(super) is_split: bool,
@@ -147,14 +148,16 @@ impl<'a> Writer<'a, '_> {
                 busy.extend(changed);
                 checked = now;
             }
-            // A lock that is released at the last moment must not come back.
+            // A range comparison cannot see deletions. So a key with a lease gets its own comparison, or a
+            // lock that was just released would be recreated.
             let operations = left.iter().map(|step| match step.lease {
                 0 => operation(step),
                 _ => bulk_txn::nested(guarded(step)),
             });
             let range = (first.clone(), end.clone());
             let mut request = bulk_txn::if_range_at(range, now, operations.collect());
-            // The first request is the smallest possible, so it alone decides whether the changes fit.
+            // Retries compare several ranges, to avoid the keys that other clients are writing. The first
+            // attempt compares only one, so only its size decides whether the undo must be split.
             if attempt > 0 {
                 let ranges = ranges_around(&left, &busy).into_iter();
                 request.compare = ranges.map(|range| bulk_txn::no_put_after(range, now)).collect();
@@ -167,7 +170,9 @@ impl<'a> Writer<'a, '_> {
                 response => response?,
             };
             if response.succeeded {
-                // Keys that come and go between the compared ranges make the count meaningless.
+                // Detect deletions just before the transaction, which the comparisons cannot see. With
+                // several ranges, keys may also have been created between them, so the key count proves
+                // nothing.
                 let has_restored_deleted = if request.compare.len() > 1 {
                     let before = response.header.as_ref().map_or(now, |it| it.revision - 1);
                     before > now
@@ -191,7 +196,8 @@ impl<'a> Writer<'a, '_> {
         Err(WriteError::Contended)
     }
 
-    /// The keys of `prefix` that changed between two revisions. Without a history, only those of `steps`.
+    /// The keys of `prefix` that changed between two revisions. If the server cannot list the changes, only
+    /// the keys of `steps` are checked.
     fn changed(
         &mut self,
         steps: &[&Reversal],

@@ -1,4 +1,10 @@
-//! The subcommands that work on the target itself: `backup list`, `backup verify` and `backup prune`.
+//! The subcommands that access the backup's directory or bucket (the *target*) directly: `backup list`,
+//! `backup verify` and `backup prune`.
+//!
+//! A *piece* is one file: a full backup, or a run of log entries. A *series* is a full backup with the pieces
+//! that continue it, and a *point* is a log index in a series. Each series belongs to a *history*: a
+//! cluster's log from one bootstrap, restore or `--force-new-cluster` onwards. A restored cluster's history
+//! is a *child* of the one that it was restored from.
 
 use std::io::Write;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -56,7 +62,7 @@ impl Contents {
         failed(ERROR, format!("{}: {reason}", self.source))
     }
 
-    /// The wanted series that have pieces, or should have.
+    /// The series that have pieces, or have lost some. With `--series`, only that one.
     fn series(&self) -> Vec<Series> {
         let all = self.catalog.all_series().into_iter();
         let matters =
@@ -115,7 +121,7 @@ impl Contents {
         };
         writeln!(out, "Series {series}{mark}")?;
         for span in self.catalog.spans(series) {
-            // Both are rounded inward, so that they can be given to --at-time.
+            // The start is rounded up and the end down to a second, so that both are valid for --at-time.
             let from = span.first.start_time() + Duration::from_nanos(999_999_999);
             let (from, until) = match (short_time(from), short_time(span.until)) {
                 (from, until) if from <= until => (from, until),
@@ -242,7 +248,8 @@ impl Contents {
         }?)
     }
 
-    /// Without the key of an encrypted backup, the count is only an upper limit.
+    /// Counts the writes that no other series has, which pruning this one would lose. Without the key of an
+    /// encrypted backup, the count is only an upper bound.
     fn only_in(&self, series: Series, flags: &Flags<'_>) -> Result<Option<Omitted>, Failure> {
         if self.is_own(series) {
             return Ok(None);
@@ -255,7 +262,8 @@ impl Contents {
         Ok(Omitted::only_in(&self.catalog, series, &mut target))
     }
 
-    /// The time from which on every point up to this one has its pieces, and what its history has lost.
+    /// The start time of the gapless restorable range that contains `point`, and descriptions of what is
+    /// missing from the series of its history.
     pub(super) fn window_of(&self, point: PointName) -> (Option<WallTime>, Vec<String>) {
         let spans = self.catalog.spans(point.series);
         let span = spans.iter().find(|span| span.end.index >= point.index);
@@ -266,14 +274,16 @@ impl Contents {
         )
     }
 
-    /// A dry run does not wait for the minute after the last upload.
+    /// Returns the reason if the series must not be deleted. A dry run accepts one that was written within
+    /// the last minute.
     fn check_prunable(&self, series: Series, is_dry: bool) -> Result<(), &'static str> {
         let now = WallTime(0) + SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let until = |series| self.catalog.spans(series).last().map(|span| span.until);
         let is_recent =
             until(series).is_some_and(|it| (now - RECENTLY..now + RECENTLY).contains(&it));
         let (catalog, all) = (&self.catalog, self.catalog.all_series());
-        // The running cluster may be a drill, whose parent is between two uploads.
+        // If the running cluster was restored from this series, it may be only a test of the restore. The
+        // original cluster may then still be running, and be between two uploads.
         let has_ended = self.running.is_some_and(|running| {
             until(series) < Some(running.begun) && !catalog.descends_from(running, series)
         });

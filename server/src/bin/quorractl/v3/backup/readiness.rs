@@ -15,7 +15,8 @@ use crate::flags::Flags;
 use crate::go;
 use crate::restore_point::{self, show};
 
-/// With one of these findings, a restore may fail, lack writes, or need a choice.
+/// The IDs of the `doctor` findings with which a restore may fail, lack writes, or need the operator to
+/// choose between the backups of several clusters.
 const OBSTACLES: [&str; 3] = ["backup-old", "backup-damaged", "backup-other-history"];
 
 #[derive(Default)]
@@ -25,9 +26,9 @@ struct Readiness {
     from: Option<WallTime>,
     /// None if nothing is known to be restorable.
     until: Option<WallTime>,
-    /// Only after a restore in memory.
+    /// The backup's last restorable point. Known only if this command has restored it in memory.
     point: Option<PointName>,
-    /// When the leader last read all pieces.
+    /// When the leader last read all files of the backup.
     verified: Option<WallTime>,
     warnings: Vec<String>,
     problems: Vec<String>,
@@ -105,7 +106,7 @@ impl Readiness {
         Duration::from_secs(self.now.0.saturating_sub(time.0).max(0).unsigned_abs() / 1_000_000_000)
     }
 
-    /// The cluster's report counts only while it has no problem.
+    /// True if a restore in memory has succeeded, or if the cluster reports a restorable time and no problem.
     fn is_restorable(&self) -> bool {
         self.point.is_some() || self.until.is_some() && self.problems.is_empty()
     }

@@ -1,4 +1,8 @@
-//! `catalog drain` and `catalog resume`. Each is one transaction on the keys of an instance as they were read.
+//! `catalog drain` and `catalog resume`. Each reads the keys of a service instance, and changes them in one
+//! transaction unless they have changed meanwhile.
+//!
+//! An instance has up to three keys: its *record* while it should get traffic, its *status* while it runs
+//! without a record, and its *drain key* from `drain` until `resume`.
 
 use std::io::Write;
 
@@ -83,7 +87,7 @@ struct Target {
     client: Client,
     address: Address,
     keys: Keys,
-    /// Of the service's records.
+    /// The key prefix of the service's records.
     prefix: String,
 }
 

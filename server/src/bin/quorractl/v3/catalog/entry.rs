@@ -13,10 +13,10 @@ use crate::v3::report::Warnings;
 const ALSO_MAX: usize = 32;
 
 pub(super) struct Entry {
-    /// For the log.
+    /// "NAME at ADDRESS", for log messages.
     pub(super) title: String,
     pub(super) keys: Keys,
-    /// Of all instances of the service.
+    /// The prefix of the status and drain keys of all instances of the service.
     pub(super) health_prefix: String,
     pub(super) record: Record,
     /// Further keys and values, in which `{lease}` is still to be replaced.
@@ -51,7 +51,7 @@ impl Entry {
         })
     }
 
-    /// The keys of `--also`, and then the record.
+    /// The keys and values to write: those of `--also`, and then the record that lists the instance.
     pub(super) fn pairs(&self, lease: i64, is_drainable: bool) -> Vec<(String, String)> {
         let mut record = self.record.clone();
         record.is_drainable = is_drainable;
@@ -83,7 +83,7 @@ fn also(
     } else if also.len() > ALSO_MAX {
         return Err(invalid(format!("--also can be given at most {ALSO_MAX} times")));
     }
-    // The consumer may have placeholders of its own, so this is no error.
+    // An unknown placeholder is only a warning, because it may be meant for the program that reads the key.
     let left =
         also.iter().flat_map(|(key, value)| [key, value]).flat_map(|it| policy::placeholders(it));
     Warnings::default().set(left.filter(|word| *word != "lease").map(|word| {

@@ -24,9 +24,9 @@ pub(super) struct Lease {
     pub(super) client: Client,
     login: Rc<OnceCell<()>>,
     ttl_seconds: i64,
-    /// For the next grant.
+    /// The lease ID for the next grant.
     id: i64,
-    /// The lease that may exist.
+    /// The ID of the lease that was last granted, until it is revoked. It may have expired.
     granted: Option<i64>,
 }
 
@@ -59,7 +59,7 @@ impl Lease {
         let grant = LeaseGrantRequest { id: self.id, ttl: self.ttl_seconds };
         let method = "etcdserverpb.Lease/LeaseGrant";
         match request::<LeaseGrantResponse>(&self.client, method, &grant, Kind::Write).await {
-            // That code means that an earlier attempt has granted it.
+            // `FailedPrecondition` is no error here: an earlier attempt has already granted the lease.
             Err(it) if code_of(&it) != Some(Code::FailedPrecondition) => {
                 Err(RequestError::Call(it))
             }
@@ -67,7 +67,8 @@ impl Lease {
         }
     }
 
-    /// Ends when a member says that the lease does not exist. It can outlast an outage of any length.
+    /// Renews the lease until a member reports that it does not exist. Retries through an outage of any
+    /// length.
     pub(super) fn renew_until_gone(&self) -> impl Future<Output = ()> + use<> {
         let (client, id) = (self.client.clone(), self.id);
         async move {
@@ -81,7 +82,8 @@ impl Lease {
         }
     }
 
-    /// Unlike deleting the keys, this spares those of a successor. Returns whether there was a lease.
+    /// Revokes the lease, and returns whether there was one. Unlike a deletion, this spares keys that a newer
+    /// process at the same address has since attached to its own lease.
     pub(super) async fn revoke(&mut self) -> bool {
         let Some(id) = self.granted else { return false };
         self.id = new_id();

@@ -1,4 +1,7 @@
 //! Decides when an instance is listed, when its keys are written, and how long a retry waits.
+//!
+//! An instance of a service is *listed* while it has a *record*, the key that sends traffic to it. While it
+//! runs without one, its *status key* reports its health.
 
 use std::time::Duration;
 
@@ -54,8 +57,8 @@ pub(super) enum Listing {
     Drained,
 }
 
-/// What the status key should say. It stays as it is until the record exists, so that the instance is
-/// visible throughout.
+/// What the status key should say, or `None` for no key. After the checks pass, it stays `current` until the
+/// record exists, so that the instance always has one of the two keys.
 pub(super) fn status(health: &Health, listing: Listing, current: Option<Health>) -> Option<Health> {
     match listing {
         Listing::Listed if health.is_passing() => None,

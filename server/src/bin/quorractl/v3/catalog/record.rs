@@ -32,7 +32,8 @@ pub(super) fn directory(root: &str, pairs: &[KeyValue]) -> (Directory, Vec<Strin
     (directory, warnings)
 }
 
-/// The service and address of each drain key among the health keys of the catalog at `root`.
+/// The service and address of each instance that `catalog drain` has taken out of service. `pairs` are the
+/// status and drain keys of the catalog at `root`.
 pub(crate) fn drained(root: &str, pairs: &[KeyValue]) -> Vec<(String, Address)> {
     let mut found = Vec::new();
     for (name, instances) in directory(root, pairs).0.take_services() {

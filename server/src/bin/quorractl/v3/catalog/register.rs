@@ -66,7 +66,8 @@ pub(super) fn command() -> Command {
 
 pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     let (entry, checks, command) = (Entry::new(flags)?, Checks::new(flags)?, flags.raw("command"));
-    // The SRV records of a cluster may be missing while it is down.
+    // A failure is retried later if DNS is used, because a cluster's SRV records may be missing while it is
+    // down.
     let uses_dns = flags.text_or("discovery-srv", &["DISCOVERY_SRV"]).is_some();
     let client = match Client::prepare(flags, out) {
         Err(failure) if !uses_dns => return Err(failure),

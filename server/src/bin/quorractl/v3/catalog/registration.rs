@@ -1,5 +1,8 @@
-//! Keeps the keys of an instance in the cluster while it is passing and not drained, whatever happens to
-//! the cluster.
+//! Keeps a service instance registered while its checks pass and it is not drained, even through outages and
+//! restores of the cluster.
+//!
+//! The instance's *record* is the key that sends traffic to it. Without a record, a *status key* reports its
+//! health. `catalog drain` writes a *drain key*, which takes the instance out of service.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -17,7 +20,7 @@ use crate::bulk_txn;
 use crate::v3::report::{Warnings, log};
 use crate::v3::revision_reader::{Query, RevisionReader, Triggers};
 
-/// How long the record of a failing instance waits for the status that replaces it.
+/// How long the removal of a failing instance's record waits for its status key to be written.
 const STATUS_PATIENCE: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -31,7 +34,7 @@ pub(super) struct Registration<'a> {
     lease: Lease,
     entry: &'a Entry,
     listing: &'a watch::Sender<Listing>,
-    /// As it was last read.
+    /// The state of the drain key at the last read.
     drain_key: DrainKey,
     /// Whether wrong credentials or permissions are fatal. They never are after a first success.
     may_give_up: bool,
@@ -126,7 +129,7 @@ impl<'a> Registration<'a> {
         Ok(())
     }
 
-    /// A drained instance that loses its permission stays drained.
+    /// Updates `self.drain_key`. A drained instance that loses the permission to read the key stays drained.
     async fn read_drain_key(&mut self, reader: &mut RevisionReader) -> Result<(), RequestError> {
         let Entry { title, keys, health_prefix, .. } = self.entry;
         let found = match read_key(reader, &keys.drain).await {
@@ -153,7 +156,8 @@ impl<'a> Registration<'a> {
     /// Writes the keys, and repairs them after each change. Returns when the instance is drained, or the
     /// lease turns out to be gone.
     async fn keep_keys(&mut self, lease: i64) -> Result<(), RequestError> {
-        // The first write takes over a crashed predecessor's keys, which would expire.
+        // The first write also replaces keys on another lease. A crashed earlier process may have left them,
+        // and they would expire.
         let mut takes_over = true;
         loop {
             match self.repair(lease, &mut takes_over).await {
@@ -205,7 +209,7 @@ impl<'a> Registration<'a> {
             writes.push(bulk_txn::write(key.into(), Some(value.into()), lease));
         }
         self.permanent_keys.set(warnings);
-        // If a comparison fails, one of the watched keys has changed.
+        // A failed comparison needs no retry here: one of the keys has changed, so the returned watch fires.
         if !writes.is_empty()
             && commit(&self.lease.client, TxnRequest { compare, ..bulk_txn::all(writes) }).await?
         {
@@ -216,7 +220,7 @@ impl<'a> Registration<'a> {
         Ok(Some(Triggers::new(&self.lease.client, &queries, reader.position())))
     }
 
-    /// All is as it should be, until the next trigger.
+    /// Resets the failure state after a success, and waits until a watched key changes or the watch breaks.
     async fn rest(&mut self, mut triggers: Triggers) {
         (self.failures, self.may_give_up) = (0, false);
         self.warnings.set([]);

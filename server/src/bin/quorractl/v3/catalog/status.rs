@@ -1,5 +1,7 @@
-//! Publishes the state of an instance while it has no record. The key has a lease of its own, so that no
-//! failure here affects the record.
+//! Publishes the health of a service instance in a status key while it has no *record*, the key that sends
+//! traffic to it.
+//!
+//! The status key has a lease of its own, so that no failure here affects the record.
 
 use std::convert::Infallible;
 
@@ -18,7 +20,7 @@ use crate::v3::revision_reader::{Query, RevisionReader, Triggers};
 pub(super) struct StatusKey<'a> {
     lease: Lease,
     entry: &'a Entry,
-    /// Whether the key exists, or is not permitted.
+    /// True if the status key exists or this user may not write it, so that there is no need to wait for it.
     is_published: &'a watch::Sender<bool>,
     failures: u32,
     warnings: Warnings,
@@ -74,7 +76,7 @@ impl<'a> StatusKey<'a> {
         std::future::pending().await
     }
 
-    /// Returns only if the user lacks the permission.
+    /// Keeps the status key at `value`, and retries after errors. Returns only if permission is denied.
     async fn publish(&mut self, value: &str) {
         let mut takes_over = true;
         let title = &self.entry.title;
@@ -100,7 +102,7 @@ impl<'a> StatusKey<'a> {
     /// Returns when the lease is gone.
     async fn keep_lease(&mut self, value: &str, takes_over: &mut bool) -> Result<(), RequestError> {
         self.lease.log_in().await?;
-        // A user without the permission causes no write.
+        // Read first, so that a user without permission on the key fails before a lease is granted.
         read_key(&mut RevisionReader::new(&self.lease.client, None), &self.entry.keys.status)
             .await?;
         let lease = self.lease.grant().await?;

@@ -114,7 +114,7 @@ struct Review<'a> {
 
 struct Applied {
     plan: Plan,
-    /// One at which the keys equal the files.
+    /// A revision at which the keys equal the files.
     revision: i64,
     release: Option<Pending>,
 }
@@ -200,7 +200,8 @@ fn apply(
             Ok(response) if !response.succeeded => {}
             Ok(response) => {
                 let revision = header(response.header.as_ref()).revision;
-                // A key that went with its lease is no reason to fail.
+                // The comparison cannot see concurrent deletions, so check the key count. If it differs,
+                // deleted keys that had a lease or are excluded are no reason to fail.
                 let is_intact = bulk_txn::count_before(&response) == live.len().try_into().ok()
                     || read(client, prefix, Some(revision - 1))
                         .is_ok_and(|(before, _)| modified(&live, &before).is_empty());

@@ -1,4 +1,6 @@
 //! What the command line of `diff` and `apply` asks for: layers of files, without the excluded keys.
+//!
+//! A *layer* is one of the given directories. If several have the same file, the last one wins.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -215,7 +217,7 @@ pub(super) fn check_patterns(
 ) -> Result<(), DesiredError> {
     let plain = |path: &Path| path.strip_prefix(".").unwrap_or(path).to_owned();
     for directory in paths.iter().map(|it| plain(it)) {
-        // The prefix or a subdirectory can have the same name.
+        // If the prefix or a subdirectory has the directory's name, a pattern may rightly begin with it.
         if Path::new(prefix).starts_with(&directory)
             || directory.is_relative() && paths.iter().any(|it| it.join(&directory).exists())
         {
@@ -230,7 +232,8 @@ pub(super) fn check_patterns(
     Ok(())
 }
 
-/// In `apply base/ prod/ $UNSET`, the last directory becomes the prefix.
+/// Warns if the prefix is also a local directory. In `apply base/ prod/ $UNSET`, `prod/` would be taken for
+/// the prefix.
 fn warn_of_missing_prefix(prefix: &str, layers: &[Layer]) {
     let is_other = |path: PathBuf| layers.iter().all(|layer| !layer.root.starts_with(&path));
     if !prefix.starts_with('/') && Path::new(prefix).canonicalize().is_ok_and(is_other) {

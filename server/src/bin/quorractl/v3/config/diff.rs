@@ -89,7 +89,8 @@ fn hunks(change: &Change, deadline: Instant) -> String {
     match [old, new].map(|bytes| str::from_utf8(bytes).ok().filter(|it| !it.contains('\0'))) {
         [Some(old), Some(new)] => {
             let diff = TextDiff::configure().deadline(deadline).diff_lines(old, new);
-            // The library also ends a line at a lone carriage return.
+            // The diff library also ends a line at a lone carriage return, so add a newline after each of
+            // those.
             let text = diff.unified_diff().to_string().replace("\r\n", "\r");
             printable(&text.replace('\r', "\r\n"))
         }

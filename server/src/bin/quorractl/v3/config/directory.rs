@@ -44,7 +44,8 @@ pub(super) fn path_of(root: &Path, name: &[u8]) -> PathBuf {
     root.join(OsStr::from_bytes(name))
 }
 
-/// The path of a directory without links. It may be a link that is switched to another checkout at any time.
+/// Resolves the symbolic links in `root` once, because a link may be switched to another checkout while the
+/// files are read. Fails within an unfinished export.
 pub(super) fn resolve(root: &Path) -> Result<PathBuf, FileError> {
     let root = fs::canonicalize(root).map_err(at(root))?;
     fs::read_dir(&root).map_err(at(&root))?;
@@ -57,7 +58,7 @@ pub(super) fn resolve(root: &Path) -> Result<PathBuf, FileError> {
 /// The names of the entries below `root` that are not directories, except for `.git`. Anything unreadable is
 /// an error, or its key would be pruned.
 ///
-/// `accepts` sees each name before any below it. That of a directory ends with a slash.
+/// The filter `accepts` is called for a directory, with a final slash, before any of its entries.
 pub(super) fn list<E: From<FileError>>(
     root: &Path,
     mut accepts: impl FnMut(&[u8]) -> Result<bool, E>,

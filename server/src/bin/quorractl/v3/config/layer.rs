@@ -1,4 +1,6 @@
 //! Lists one of the directories that `diff` and `apply` are given, and reads its ignore files.
+//!
+//! Such a directory is a *layer*: its files override those of the directories given before it.
 
 use std::cell::LazyCell;
 use std::fs;
@@ -18,14 +20,15 @@ const IGNORE_FILE: &str = ".quorraignore";
 /// The ignore files of a directory further up in the repository. They select no files, but show what may be secret.
 struct Ancestor {
     path: PathBuf,
-    /// From there to the layer's root, with a final slash.
+    /// The relative path from this directory to the layer's root, with a final slash.
     descent: Vec<u8>,
     excluded: Patterns,
     git_ignored: Patterns,
 }
 
 impl Ancestor {
-    /// A root that is ignored as a whole, such as a build's output, was named on purpose.
+    /// Whether `patterns` match a file of the layer. False if they match the layer's whole root, such as a
+    /// build's output, because the user has named that directory on purpose.
     fn matches(&self, patterns: &Patterns, name: &[u8]) -> bool {
         patterns.matches(&[&self.descent[..], name].concat()) && !patterns.matches(&self.descent)
     }
@@ -38,14 +41,14 @@ pub(super) struct Layer {
     /// The directories without entries. Each ends with a slash, except for the root.
     pub(super) empty: Vec<Vec<u8>>,
     pub(super) git_ignored: Patterns,
-    /// What was skipped because of those patterns.
+    /// The files and directories that were skipped because of `git_ignored`.
     skipped: Vec<Bytes>,
     uses_gitignore: bool,
     ancestors: Vec<Ancestor>,
 }
 
 impl Layer {
-    /// Adds the patterns of its `.quorraignore` files to `exclusions`.
+    /// Lists the files below `path`, and adds the patterns of its `.quorraignore` files to `exclusions`.
     pub(super) fn list(
         path: &Path,
         prefix: &str,
@@ -102,7 +105,8 @@ impl Layer {
         files.into_iter().filter(|it| self.uses_gitignore && it.is_file()).collect()
     }
 
-    /// These files do not count, so an invalid one is no error.
+    /// Reads the ignore files above the root, up to the top of the repository. They select no files, so an
+    /// invalid one is no error.
     fn read_ancestors(&self) -> Vec<Ancestor> {
         let root = &self.root;
         let read = |path: &Path| {
@@ -142,8 +146,8 @@ impl Layer {
         }
     }
 
-    /// Reports what was skipped, and the ignore files further up in the repository, which do not count.
-    /// `given` has the real paths of `--exclude-from`.
+    /// Warns of skipped files, and of ignore files above the root, which are not applied. `given` has the
+    /// canonical paths of `--exclude-from`.
     pub(super) fn log_warnings(&self, given: &[PathBuf]) {
         let root = &self.root;
         let paths =

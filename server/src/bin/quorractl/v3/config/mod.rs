@@ -1,7 +1,8 @@
 //! `config`: a directory of files is a prefix of keys.
 //!
-//! [`tree`] and [`plan`] decide, and do no I/O. Everything uses the ordinary v3 API, and needs permissions
-//! only on the prefix, and for a [`release`] on its key.
+//! [`tree`] and [`plan`] hold the logic, and do no I/O. Everything uses the ordinary v3 API, and needs
+//! permissions only on the prefix. A [`release`], the log record that `apply --message` writes, also needs
+//! them on its own key.
 
 mod apply;
 mod desired;

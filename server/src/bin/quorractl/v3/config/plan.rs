@@ -12,7 +12,8 @@ use super::listed;
 use super::tree::Files;
 use crate::go;
 
-/// A digest is printed into CI logs, and covers values that are not. This makes guessing them slow.
+/// The PBKDF2 rounds of a plan's digest. It appears in CI logs, and is computed from values that may be
+/// secret, so guessing them from it must be slow.
 const DIGEST_ROUNDS: NonZeroU32 = NonZeroU32::new(100_000).expect("not zero");
 
 /// A key with its value before and after. None means that it does not exist.

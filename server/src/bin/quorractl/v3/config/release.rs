@@ -1,4 +1,4 @@
-//! The record that `apply --message` writes in the same transaction as its changes.
+//! A *release* is the record that `apply --message` writes in the same transaction as its changes.
 //!
 //! Release 7 of `/app/` has the key `quorra-releases:/app//0000000007`. It lies outside the prefix, even
 //! outside `/`. No applied prefix has an empty segment, so the releases of `/app/x/` are a separate range.
@@ -24,7 +24,7 @@ pub(super) const ROOT: &str = "quorra-releases:";
 const RELEASES_MAX: u64 = 1000;
 const MESSAGE_BYTES_MAX: usize = 16 << 10;
 const AUTHOR_BYTES_MAX: usize = 256;
-/// Further changes are only counted.
+/// The size limit of a release's list of changed keys. Further changes are only counted.
 const CHANGES_BYTES_MAX: usize = 32 << 10;
 
 pub(super) fn flags() -> [Arg; 2] {
@@ -137,7 +137,8 @@ pub(super) struct ChangedKey {
     pub(super) key: String,
 }
 
-/// The value of a release's key, as JSON. It has no values, so it never keeps a deleted secret.
+/// What is stored for a release, as JSON. It lists the changed keys without their values, so it never keeps a
+/// deleted secret.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Release {
     #[serde(flatten)]
@@ -165,7 +166,7 @@ pub(super) struct Pending {
     pub(super) number: u64,
     key: String,
     value: Bytes,
-    /// The key of the release that it displaces.
+    /// The key of the old release that is deleted to stay within `RELEASES_MAX`.
     expired: Option<String>,
 }
 
@@ -193,7 +194,7 @@ impl Pending {
         })
     }
 
-    /// Holds unless another apply has taken its number.
+    /// A comparison that fails if a concurrent apply has already written a release with this number.
     pub(super) fn condition(&self) -> Compare {
         bulk_txn::no_put_after((self.key.clone().into(), Bytes::new()), 0)
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// A render without any trigger repairs an output that was edited or deleted.
+/// The interval of renders while no key changes. They repair an output that was edited or deleted.
 const REFRESH: Duration = Duration::from_secs(60);
 const RETRY_MIN: Duration = Duration::from_millis(250);
 const RETRY_MAX: Duration = Duration::from_secs(4);
@@ -34,12 +34,14 @@ impl Schedule {
         (self.burst, self.render_at) = (None, Duration::ZERO);
     }
 
-    /// The pause keeps a watch that always fails from causing a busy loop.
+    /// Schedules a render after the watch has broken. The pause keeps a watch that always fails from causing
+    /// a busy loop.
     pub(super) fn interrupted(&mut self, now: Duration) {
         self.render_at = self.render_at.min(now + RETRY_MIN);
     }
 
-    /// `stale_at` is a time at which the same keys will give another output.
+    /// Records a render, and schedules the next. `stale_at` is when the output will change even if no key
+    /// does, as when a delayed removal of instances becomes due.
     pub(super) fn rendered(&mut self, now: Duration, is_ok: bool, stale_at: Option<Duration>) {
         let next = now + back_off(&mut self.render_pause, is_ok).unwrap_or(REFRESH);
         self.render_at = stale_at.filter(|_| is_ok).map_or(next, |at| at.min(next));

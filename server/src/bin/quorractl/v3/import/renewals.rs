@@ -1,5 +1,8 @@
-//! The check before `import end-watch`. Without the watch, a lease that is renewed only at the source
-//! expires here, and its lock gets a second holder.
+//! The check before `import end-watch`.
+//!
+//! After an import, the leader keeps observing the old etcd cluster (the *source*), where clients may still
+//! renew their leases. Once this *watch* ends, such a lease expires in the new cluster, and a lock that
+//! depends on it can get a second holder.
 
 use std::time::{Duration, Instant};
 

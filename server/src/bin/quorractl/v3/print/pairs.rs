@@ -6,7 +6,7 @@ use quorra_net::proto::{KeyValue, ResponseHeader};
 
 use super::{Out, Style};
 
-/// A header that is missing is one of zeros.
+/// The response's header, or one of zeros if it is missing.
 pub(in crate::v3) fn header(header: Option<&ResponseHeader>) -> ResponseHeader {
     header.cloned().unwrap_or_default()
 }

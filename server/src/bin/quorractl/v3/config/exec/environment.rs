@@ -89,7 +89,7 @@ impl Rules<'_> {
             }
             let value = self.value(value);
             let size = name.len() + value.len() + 2;
-            // The kernel also counts a pointer.
+            // The kernel's limit also counts each variable's pointer in `envp`.
             let new_total = total + size + size_of::<usize>();
             if value.contains(&0) {
                 bad.push((key.clone(), BadVariable::Nul));
@@ -128,7 +128,8 @@ impl Rules<'_> {
     }
 }
 
-/// Some programs also read these names in lowercase.
+/// Whether the name matches `PROTECTED`. Case is ignored, because some programs also read the lowercase
+/// names.
 fn is_protected(name: &str) -> bool {
     let name = name.to_ascii_uppercase();
     PROTECTED

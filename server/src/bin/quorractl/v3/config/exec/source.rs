@@ -26,7 +26,7 @@ pub(super) enum SourceError {
 }
 
 impl SourceError {
-    /// Whether it can pass without a change to the command line, the permissions or the keys.
+    /// Whether the error can go away without a change to the command line, the permissions or the keys.
     fn is_transient(&self) -> bool {
         let (Self::Login(error) | Self::Read(ReadError::Call(_, error))) = self else {
             return false;
@@ -96,7 +96,8 @@ impl Source<'_> {
             let mut reader = RevisionReader::new(&self.client, None);
             let outcome = self.read(&mut reader).await;
             schedule.rendered(start.elapsed(), outcome.is_ok(), None);
-            // A watch that is refused like the read would cut the pause before the retry short.
+            // Do not watch after a failed read. The watch would probably fail too, and trigger a retry before
+            // the backoff is over.
             let position =
                 reader.position().filter(|_| !matches!(outcome, Err(SourceError::Read(_))));
             match outcome {

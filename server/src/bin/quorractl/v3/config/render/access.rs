@@ -55,13 +55,14 @@ impl Access {
         Self { owner: None, mode, acl: None, is_readable: true }
     }
 
-    /// That of a new entry of this directory.
+    /// The access that a new file or subdirectory inherits from a directory with this access.
     pub(super) fn inherited(&self, is_directory: bool) -> Self {
         let mode = if is_directory { self.mode } else { self.mode & 0o666 };
         Self { mode, acl: self.acl.as_ref().map(Acl::inherited), ..*self }
     }
 
-    /// That of `old` if it exists with the right type, and otherwise this. A given `mode` overrides both.
+    /// The access of the path `old` if it exists with the right file type, and otherwise `self`. A given
+    /// `mode` overrides the mode of either.
     pub(super) fn unless(
         self,
         old: &Path,
@@ -81,7 +82,10 @@ impl Access {
         Ok(Self { mode: mode.unwrap_or(access.mode), ..access })
     }
 
-    /// Returns the old owner if it could not be kept, but the same users may read the file.
+    /// Sets the owner, ACL and mode of `file`, and syncs it.
+    ///
+    /// If the old owner cannot be kept, this returns that owner, or fails if that changes who may read the
+    /// file.
     pub(super) fn set_and_sync(&self, file: &File) -> Result<Option<Owner>, AccessError> {
         let created = Owner::of(&file.metadata()?);
         let is_lost =

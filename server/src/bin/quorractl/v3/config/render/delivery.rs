@@ -1,4 +1,7 @@
 //! Hands a result to its program: stage, check, install, reload. Without `--to`, it prints the result.
+//!
+//! The result is first written to a temporary path, as the *candidate*. If `--check` accepts it, it replaces
+//! the *output* at `--to`, and `--reload` runs. A *hook* is the shell command of either flag.
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Write};
@@ -33,7 +36,7 @@ pub(super) struct Delivery {
     pub(super) check: Option<Hook>,
     pub(super) reload: Option<Hook>,
     pub(super) interrupts: Interrupts,
-    /// The last result, if there is no output.
+    /// The result that was last printed. Only used without `--to`.
     pub(super) printed: Option<Content>,
 }
 
@@ -100,7 +103,7 @@ fn run(
     let outcome = wait(async {
         tokio::select! {
             biased;
-            // Half a reload may leave the program stopped, so the signal waits for its end.
+            // A signal interrupts only a check. Half a reload could leave the program stopped.
             () = interrupts.next(), if candidate.is_some() => Err(DeliveryError::Interrupted),
             outcome = hook.run(|it| it.envs(variable).stdout(stream()).stderr(stream())) => Ok(outcome),
         }

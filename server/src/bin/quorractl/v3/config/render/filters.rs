@@ -13,7 +13,7 @@ use super::inputs::SharedInputs;
 use crate::go;
 use crate::v3::config::syntax;
 
-/// A namespace can contain itself.
+/// Limits the recursion into a value, because a Jinja `namespace()` object can contain itself.
 const DEPTH_MAX: usize = 256;
 
 pub(super) fn add(environment: &mut Environment<'_>, shared: &SharedInputs) {
@@ -51,7 +51,7 @@ pub(super) fn add(environment: &mut Environment<'_>, shared: &SharedInputs) {
     add_scalar_conversions(environment, shared);
 }
 
-/// These differ from the built-in filters only for text.
+/// Adds the filters `bool`, `int` and `float`. They differ from the built-in ones only for strings.
 fn add_scalar_conversions(environment: &mut Environment<'_>, shared: &SharedInputs) {
     let inputs = shared.clone();
     environment.add_filter("bool", move |state: &State<'_, '_>, value: &Value| {
@@ -118,14 +118,16 @@ fn literal(value: &Value) -> Result<Value, Error> {
         Bool | ValueKind::None | Seq | Map | Iterable => {
             check_defined(value, 0)?;
             let json = builtin::tojson(value, None, Kwargs::from_iter::<[(&str, Value); 0]>([]))?;
-            // This drops the mark that would exempt its quotes from `autoescape`.
+            // `tojson` marks its result as safe, which would exempt it from `autoescape`. A plain string is
+            // not.
             Ok(json.to_string().into())
         }
         _ => Ok(value.clone()),
     }
 }
 
-/// Within a list or map, a mistyped name would otherwise be printed as null.
+/// Fails if any part of the value is undefined. Within a list or map, a mistyped name would otherwise be
+/// printed as null.
 fn check_defined(value: &Value, depth: usize) -> Result<(), Error> {
     let check = |item: Value| check_defined(&item, depth + 1);
     match value.kind() {

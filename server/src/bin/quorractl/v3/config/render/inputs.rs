@@ -1,4 +1,9 @@
 //! Reads what a render asks for, all at one revision, and remembers it for the watch.
+//!
+//! A *round* is one render. A service instance is normally rendered while it has a *record*, its key in the
+//! service catalog. Without one it may be *kept*: after an outage, or if its service would have no instance
+//! left. That ends once another service has *taken* its address, or the catalog's *health keys* show that an
+//! operator has drained it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -17,7 +22,7 @@ use crate::v3::catalog::record::{self, Address, Catalog, Instances, Invalid};
 use crate::v3::client::{CallError, Client, wait};
 use crate::v3::revision_reader::{Position, Query, ReadError, RevisionReader, Triggers, explain};
 
-/// Each query is a request and a watch.
+/// The limit on distinct keys and prefixes in one round. Each costs a request and a watch.
 const QUERIES_MAX: usize = 10_000;
 /// A template can call `warn()` in a loop.
 const WARNINGS_MAX: usize = 1000;
@@ -63,7 +68,7 @@ struct Round {
     services: BTreeMap<String, List>,
     /// The addresses of all records. They are read only if an instance may be kept.
     taken: Option<BTreeSet<Address>>,
-    /// Whether the health keys of the whole catalog are readable. None until an instance may be kept.
+    /// Whether this user may read the health keys of the whole catalog. `None` until they are first needed.
     has_all_health: Option<bool>,
     has_all_services: bool,
     warnings: Vec<String>,
@@ -150,7 +155,7 @@ impl Inputs {
         self.gap = self.gap.max(Gap::Interruption);
     }
 
-    /// When removals of instances resume, if they are delayed.
+    /// When instances without a record are dropped again, if that is suspended after an outage.
     pub(super) fn removals_resume(&self) -> Option<Duration> {
         self.retention.hold_end()
     }
@@ -241,7 +246,8 @@ impl Inputs {
         Ok(())
     }
 
-    /// Reads the health keys of the whole catalog, or without that permission those of this service.
+    /// Stops keeping the instances that are drained. Reads the health keys of the whole catalog, or only this
+    /// service's if permission for all is denied.
     fn forget_drained(&mut self, name: &str) -> Result<(), InputError> {
         let root = self.catalog_prefix.clone();
         if self.round.has_all_health.is_none() {
@@ -253,7 +259,8 @@ impl Inputs {
         Ok(())
     }
 
-    /// Returns whether the health keys for this prefix of records are readable.
+    /// Stops keeping the drained instances whose records had this prefix. Returns false if this user may not
+    /// read their health keys.
     fn forget_drained_below(&mut self, prefix: &str) -> Result<bool, InputError> {
         let Some(pairs) = self.read_if_permitted(health_key(prefix))? else { return Ok(false) };
         for (name, address) in record::drained(&self.catalog_prefix, &pairs) {
@@ -262,7 +269,8 @@ impl Inputs {
         Ok(true)
     }
 
-    /// Reads the whole catalog, or without that permission the services that are rendered.
+    /// The addresses that have a record in any service. If this user may not read the whole catalog, only the
+    /// rendered services are checked.
     fn taken_addresses(&mut self) -> Result<BTreeSet<Address>, InputError> {
         let root = self.catalog_prefix.clone();
         let mut reads = Vec::from_iter(self.read_if_permitted(root.clone())?);

@@ -123,7 +123,8 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     }
     match renderer.render(Duration::ZERO, out) {
         Err(RenderError::Delivery(error @ DeliveryError::Interrupted)) => Err(failure(error)),
-        // A reload that an earlier run still owes does not depend on this render.
+        // Run `--reload` even if this render has failed: an earlier run may have changed the output without
+        // reloading.
         rendered => {
             let reloaded = renderer.delivery.reload().map_err(failure);
             rendered.map_err(failure).and(reloaded)
@@ -222,7 +223,8 @@ impl Renderer {
         let (start, mut triggers) = (Instant::now(), self.inputs.lock().triggers());
         let (mut render_errors, mut reload_errors) = (Warnings::default(), Warnings::default());
         let mut hangups = wait(async { signal(SignalKind::hangup()) })?;
-        // A container's first process inherits the daemons of reloads. No hook runs while this is polled.
+        // As a container's first process, quorractl must reap the daemons that `--reload` starts. The reaper
+        // is never polled while `--check` or `--reload` runs, so it cannot take their exit status.
         let mut reaper = pin!(job::reap_orphans(&[]));
         let mut file_check = start;
         loop {

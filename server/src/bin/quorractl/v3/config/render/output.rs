@@ -1,6 +1,10 @@
 //! Replaces the output with one rename, so that a reader sees either the old or the new one.
 //!
 //! A file that cannot be replaced like that, such as a mount point, is overwritten in place.
+//!
+//! New content is first *staged* at a temporary path, as the *candidate*. A directory output is a symbolic
+//! link to a numbered directory, its current *generation*. A reload is *owed* from a change of the output
+//! until `--reload` succeeds, which a state file records across restarts.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, Metadata, Permissions, TryLockError};
@@ -148,7 +152,7 @@ impl Output {
         let state = &self.state;
         let written = match is_owed {
             true => state.write_all_at(b"reload pending\n", 0).and_then(|()| state.sync_data()),
-            // If a power cut loses this, there is one reload too many.
+            // This needs no sync: if a power cut loses it, the only cost is one extra reload.
             false => state.set_len(0),
         };
         written.map_err(at(&self.place.state_path()))?;
@@ -156,7 +160,7 @@ impl Output {
         Ok(())
     }
 
-    /// Removes the replaced directories whose time is over.
+    /// Removes the old generations whose grace period for readers (`GENERATION_TIME`) is over.
     pub(super) fn sweep(&mut self) {
         if self.may_have_old_generations {
             let has_more = self.place.remove_old_generations(GENERATION_TIME);
@@ -189,7 +193,7 @@ impl Output {
         Ok(is_staged.then_some(candidate))
     }
 
-    /// Makes the candidate the output. With `needs_reload`, a reload is owed if that has happened.
+    /// Makes the candidate the output. With `needs_reload`, a reload is owed once the output is replaced.
     pub(super) fn install(
         &mut self,
         candidate: &Candidate,
@@ -217,13 +221,15 @@ impl Output {
         Ok(())
     }
 
-    /// Returns the output if it was written in place.
+    /// Replaces the output with the candidate. If it was overwritten in place, returns the open file for the
+    /// caller to sync.
     fn switch_to(&mut self, candidate: &Candidate) -> Result<Option<File>, OutputError> {
         let (place, path, staged) = (&self.place, &self.place.path, candidate.path());
         if self.is_directory {
             let name = format!("{}-{}", place.stem, place.generation()? + 1);
             let generation = place.directory.join(&name);
-            // The previous generation's time counts from now, however long the check has taken.
+            // The previous generation's grace period counts from this modification time, so it must not
+            // include the time that `--check` has taken.
             let _else_from_staging =
                 File::open(staged).and_then(|it| it.set_modified(SystemTime::now()));
             fs::rename(staged, &generation)

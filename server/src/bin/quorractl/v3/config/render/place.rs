@@ -1,4 +1,7 @@
-//! The path of an output, and the files that belong to it.
+//! The path of the output of `config render`, and the files that belong to it.
+//!
+//! The *candidate* is new content that is not installed yet. A *generation* is one version of a directory
+//! output. A reload is *owed* from a change of the output until `--reload` succeeds.
 //!
 //! These lie beside an output called `NAME`:
 //!
@@ -124,7 +127,7 @@ impl Place {
                 has_more = true;
                 continue;
             }
-            // A late reader finds no directory at that path, rather than half of one.
+            // Rename before deleting, so that a late reader finds no directory rather than half of one.
             let old = self.beside(number);
             remove(&trash).and_then(|()| fs::rename(&old, &trash)).map_err(at(&old))?;
         }

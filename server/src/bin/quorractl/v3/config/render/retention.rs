@@ -1,5 +1,7 @@
 //! Decides which instances of a service are rendered although their records are gone.
 //!
+//! A *record* is the key with which an instance is registered in the service catalog.
+//!
 //! After an outage or a restore, a missing record usually means that its instance has not registered again
 //! yet. And a service without instances keeps its last ones, so that it cannot block updates of the others.
 //!
@@ -56,8 +58,8 @@ struct Remembered {
 pub(super) struct Retention {
     allows_empty: bool,
     services: BTreeMap<String, Remembered>,
-    /// The addresses that several services had before removals were delayed. These services register
-    /// again one after the other, and take nothing from each other.
+    /// The addresses that belonged to several services before the outage. Those services register again one
+    /// by one, so the first one's record must not make the others drop the address.
     shared: BTreeSet<Address>,
     now: Duration,
     wall_time: Timestamp,
@@ -75,7 +77,8 @@ impl Retention {
         self.services.insert(name, Remembered { list, absent_since: None });
     }
 
-    /// Begins the decisions about one revision. `wall_time` is only recorded.
+    /// Call this before the services of a newly read revision are resolved. `wall_time` is only used for
+    /// `kept_since`, and affects no decision.
     pub(super) fn advance(&mut self, now: Duration, wall_time: Timestamp, gap: Gap) {
         if self.hold_end().is_none() {
             let mut seen = BTreeSet::new();
@@ -118,8 +121,8 @@ impl Retention {
             && (live.is_empty() || self.gap != Gap::None || self.hold_end().is_some())
     }
 
-    /// What to render for a service whose records are `live`, if any service has a record for each of the
-    /// `taken` addresses. None if nothing is known of the service.
+    /// What to render for a service whose current records are `live`. `taken` has the addresses that have a
+    /// record in any service. `None` if nothing is known of the service.
     pub(super) fn resolve(
         &mut self,
         name: &str,

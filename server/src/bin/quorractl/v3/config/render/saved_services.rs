@@ -65,7 +65,8 @@ pub(super) fn save<'a>(
 ) -> Result<(), SavedServicesError> {
     let mut saved = Saved { catalog_prefix: catalog_prefix.into(), ..Saved::default() };
     for (name, List { instances, kept_since }) in lists {
-        // Another program's record can exceed the size limit once it has all fields.
+        // Skip a record that cannot be encoded. One that another program wrote can exceed the size limit once
+        // the fields that it omitted are added.
         let records = instances.iter().filter_map(|(at, it)| record::encode(at, it.clone()).ok());
         saved.services.insert(name.clone(), records.collect());
         for (address, time) in kept_since {

@@ -1,7 +1,7 @@
 //! Removes replaced directories after `config render` has exited.
 //!
-//! They can hold deleted secrets, but programs may still be reading them. So a background process waits
-//! until their time is over.
+//! Those directories can hold deleted secrets, but programs may still be reading them. So a background
+//! process waits for `GENERATION_TIME`, and then removes them.
 
 use std::ffi::OsString;
 use std::os::fd::RawFd;
@@ -18,7 +18,8 @@ use crate::v3::report::log;
 /// The first argument of that process. The second is the output's path.
 pub(crate) const ROLE: &str = "--remove-replaced-directories";
 
-/// Removes the directories at once if no process can stay behind, as in a container that is exiting.
+/// Starts the background process. If none can outlive quorractl, as in a container that is exiting, removes
+/// the directories at once.
 pub(super) fn start(place: &Place) {
     let binary = quorra::system::os::own_binary_path().filter(|_| std::process::id() != 1);
     let is_started = binary.is_some_and(|binary| {
@@ -39,7 +40,8 @@ pub(crate) fn run(arguments: &[OsString]) -> Outcome {
     place.remove_old_generations(GENERATION_TIME).map(drop).map_err(failure)
 }
 
-/// A caller such as `flock` must not have to wait for this process.
+/// Closes inherited descriptors, so that this process does not keep holding the lock of a caller such as
+/// `flock`.
 fn close_inherited_files() {
     let entries = fs::read_dir("/dev/fd").into_iter().flatten().flatten();
     let open: Vec<RawFd> = entries.filter_map(|it| it.file_name().to_str()?.parse().ok()).collect();

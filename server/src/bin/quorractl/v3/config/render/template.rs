@@ -16,7 +16,7 @@ use crate::go;
 use crate::v3::catalog::record::Instance;
 use crate::v3::report::{Warnings, log};
 
-/// The most instructions of one render. Values can control loops.
+/// The limit on template instructions in one render, because a key's value can make a loop arbitrarily long.
 const FUEL: u64 = 50_000_000;
 
 macro_rules! shipped {
@@ -146,7 +146,8 @@ fn warn_of_unknown_variables(template: &str, source: &str, variables: &[(String,
 struct RenderedInstance<'a> {
     #[serde(flatten)]
     instance: Instance<'a>,
-    /// Only a kept instance has it, so that the JSON of the others equals that of `catalog list`.
+    /// Since when the instance has been rendered although it is no longer registered. Omitted for a
+    /// registered one, so that its JSON equals that of `catalog list`.
     #[serde(skip_serializing_if = "Option::is_none")]
     kept_since: Option<String>,
 }

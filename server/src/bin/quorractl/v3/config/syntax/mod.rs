@@ -42,7 +42,7 @@ fn check_toml(text: &str) -> Result<(), SyntaxError> {
     })
 }
 
-/// serde's own messages quote the value.
+/// Replaces the serde messages that quote a value, which may be a secret.
 fn without_value(message: &str) -> &str {
     match message.contains("invalid value: ") || message.contains("invalid type: ") {
         true => "a value does not fit its type",

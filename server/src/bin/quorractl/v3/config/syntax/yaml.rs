@@ -42,7 +42,8 @@ pub(crate) fn parse(text: &str) -> Result<Value, SyntaxError> {
     Ok(value)
 }
 
-/// The library does not follow a merged mapping's own `<<`, so the innermost ones come first.
+/// Applies merge keys (`<<`), innermost first, because the YAML library ignores a `<<` within a merged
+/// mapping.
 fn merge(value: &mut Value) -> Result<(), yaml_serde::Error> {
     match value {
         Value::Mapping(entries) => entries.values_mut().try_for_each(merge)?,
