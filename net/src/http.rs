@@ -180,7 +180,7 @@ pub struct Request {
 }
 
 impl Request {
-    /// A plain one, without query and body.
+    /// A request without TLS, query or body that is not a gRPC call.
     #[must_use]
     pub fn new(method: Method, path: impl Into<Bytes>, headers: Headers) -> Self {
         Self {
@@ -223,7 +223,8 @@ impl Request {
 pub struct Response {
     /// The status code.
     pub status: u16,
-    /// Without content-length, transfer-encoding, date and connection: those are the connection's.
+    /// The header fields, except content-length, transfer-encoding, date and connection, which the protocol
+    /// adds.
     pub headers: Vec<(&'static str, Bytes)>,
     /// Further header fields, which a proxy passes on from the upstream server.
     pub forwarded: Option<Box<Headers>>,
@@ -428,8 +429,8 @@ pub trait Protocol {
     /// Takes received bytes, and buffers those that do not form an event yet.
     fn receive(&mut self, now: Now, bytes: &[u8]);
 
-    /// Goes on with bytes that were too much work for one call of [`Self::receive`]. To be called
-    /// once a turn while [`Self::has_event`] says so.
+    /// Continues parsing input that was too much work for one call of [`Self::receive`]. Call it once per
+    /// event-loop iteration while [`Self::has_event`] is true.
     fn read_on(&mut self, _now: Now) {}
 
     /// The next complete event that may be served. HTTP/1.1 yields a request only after the
@@ -457,8 +458,8 @@ pub trait Protocol {
     /// buffered here under the stream's flow control.
     fn hold(&mut self, _stream: StreamId, _is_held: bool) {}
 
-    /// The next pieces of a [`Body::Pulled`] are one message of exactly this length, unless the body
-    /// is aborted.
+    /// Declares that the next pieces of a [`Body::Pulled`] form one message of exactly this length, unless
+    /// the body is aborted. HTTP/1.1 then sends them as one chunk.
     fn announce(&mut self, _stream: StreamId, _bytes: usize) {}
 
     /// More of a [`Body::Stream`] or [`Body::Pulled`]; goes out at once.
@@ -486,8 +487,8 @@ pub trait Protocol {
     /// The bytes of requests that are being served and whose responses have not begun.
     fn due_bytes(&self) -> usize;
 
-    /// Sets the buffer allowance. Once that much is buffered, the protocol invites no more request
-    /// data. Data that it has already invited may still arrive.
+    /// Sets the buffer allowance. Once that much is buffered, the protocol stops reading or granting
+    /// flow-control windows. Data for a window that was already granted may still arrive.
     fn allow(&mut self, now: Now, bytes: usize);
 
     /// Whether the client is blocked by the allowance from [`Self::allow`].

@@ -1,6 +1,7 @@
-//! Recognizes the leases that the HTTP API grants: the upper half of their ID is a checksum of their key.
+//! Recognizes the leases that Quorra's HTTP API (`/kv`, `/services`) grants for a key: the upper 32 bits of
+//! such a lease's ID are a checksum of that key.
 
-/// The upper half of a positive lease ID.
+/// The upper 32 bits of a lease ID for the key `owner`, chosen so that the ID is positive.
 pub(crate) fn tag_of(owner: &[u8]) -> i64 {
     i64::from(crc32c::crc32c(owner) >> 1).max(1)
 }

@@ -3,6 +3,9 @@
 //! A machine is a server without I/O: a member ([`Host`](crate::host::Host)) or a
 //! [`Proxy`](crate::proxy::Proxy). Its driver performs the actions and reports their results as
 //! inputs.
+//!
+//! A *turn* is one iteration of the event loop. A *lane* is a queue of disk writes (the WAL, or the snapshot
+//! writer), and a *ticket* numbers a batch of them.
 
 use std::fmt;
 
@@ -110,8 +113,8 @@ pub enum Input<'a> {
     Received(ConnectionId, &'a [u8]),
     /// The other side will send no more, but may still read.
     HalfClosed(ConnectionId),
-    /// The connection is gone, or could not be opened. After [`Action::Close`] only if it broke
-    /// before its output was written.
+    /// The connection is gone, or could not be opened. After [`Action::Close`], this is reported only if the
+    /// connection broke before its output was written.
     Closed(ConnectionId),
     /// The lane's writes up to this ticket are durable. See `replica::Input::Durable`.
     Durable(Lane, Ticket),
@@ -132,7 +135,8 @@ pub enum Input<'a> {
     },
     /// The member's certificate that expires first, reported periodically if there is one.
     Expiry(Box<Expiry>),
-    /// The states that repairs have set aside: sent whenever they change.
+    /// The old data that the member has kept on disk when it repaired damage or divergence. Sent whenever the
+    /// list changes.
     SetAside(Vec<SetAsideState>),
     /// Time has passed.
     Tick,

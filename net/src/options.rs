@@ -26,7 +26,7 @@ pub struct Options {
     pub cors: Vec<String>,
     /// `--host-whitelist`; empty allows all.
     pub host_whitelist: Vec<String>,
-    /// Which start of the data directory this is, as given to the replica.
+    /// The number of this start of the member. The replica must be given the same one.
     pub incarnation: Incarnation,
     /// The maximum number of connections; further ones are closed. It must leave some file
     /// descriptors for the data directory.

@@ -13,7 +13,7 @@ pub(super) enum Operation<'a> {
     Delete(&'a Interval),
     Compare(&'a Interval),
     Watch(&'a Interval),
-    /// A read through the diagnostics API.
+    /// A read through the diagnostics API (`quorra.Insight`).
     Browse(&'a Interval),
     V2Get(&'a v2::Get),
     V2Watch(&'a v2::Watch),
@@ -60,7 +60,7 @@ impl<'a> Operation<'a> {
         }
     }
 
-    /// The length of the value that it writes. None if it only reads.
+    /// The length of the value that the operation writes, or zero for a deletion. None if it only reads.
     pub(super) fn written(self) -> Option<usize> {
         use v2::Write::{CompareAndSwap, Create, Set, Update};
         match self {
@@ -77,8 +77,8 @@ impl<'a> Operation<'a> {
     }
 }
 
-/// Visits each operation. Within a transaction, the second argument says whether it belongs to the
-/// outermost success branch or failure branch.
+/// Visits each operation. Within a transaction, the second argument of `visit` says which branch of the
+/// outermost transaction contains it: true for success, false for failure.
 pub(super) fn for_each<'a>(
     request: &'a Request,
     visit: &mut impl FnMut(Operation<'a>, Option<bool>),

@@ -1,4 +1,5 @@
-//! What a call keeps for `top`, limits, the slow-request log and the audit log.
+//! The bookkeeping of one call (a client's RPC or HTTP request) for `quorractl top`, per-client limits, the
+//! slow-request log and the audit log.
 
 use quorra_core::replica::{Replica, Reply, Request, Response};
 use quorra_core::store::v3::Interval;
@@ -17,7 +18,8 @@ use crate::api::v3::http_api;
 use crate::http;
 use crate::statistics::Measurements;
 
-/// The connection of a call, and the replica that knows the users.
+/// What is needed to identify a call's client: the connection's TLS state, its remote address, and the
+/// replica, which maps tokens to users.
 #[derive(Clone, Copy)]
 pub(super) struct Origin<'a>(pub(super) &'a Security, pub(super) &'a str, pub(super) &'a Replica);
 
@@ -26,11 +28,12 @@ pub(super) struct Account {
     pub(super) user: User,
     pub(super) timing: Timing,
     pub(super) request_bytes: usize,
-    /// It has passed the limits. A call with several steps, such as Lock, does that once.
+    /// The call has been checked against its client's limits. A call that makes several requests to the
+    /// replica, such as Lock, is checked only once.
     pub(super) is_admitted: bool,
-    /// It is a request of the HTTP API, which stands for several v3 calls.
+    /// The call uses Quorra's HTTP API (`/kv`, `/services`), where one request can make several v3 calls.
     pub(super) is_http_api: bool,
-    /// Its response is a list that is made while it is sent.
+    /// The response is a list of keys that is produced while it is sent.
     pub(super) streams_keys: bool,
     pub(super) charge: Option<Charge>,
     pub(super) watches: Option<Counted>,
@@ -66,8 +69,9 @@ impl Account {
         self.user.client(security, address, replica)
     }
 
-    /// The number under which the call shares long work. Unrelated anonymous clients often have one
-    /// address, so each of their connections gets a share.
+    /// The ID by which expensive requests are grouped, so that each client gets a fair share of time.
+    ///
+    /// Unrelated anonymous clients often have one address, so each of their connections gets its own ID.
     pub(super) fn share(&self, connection: ConnectionId, origin: Origin<'_>) -> u64 {
         let client = self.client(origin);
         let number = connection.0.to_le_bytes();
@@ -79,14 +83,14 @@ impl Account {
         .into()
     }
 
-    /// Returns whether the request opens a watch or compares a range, which needs admission even
-    /// without limits.
+    /// Notes a request's user and keys. Returns true if it opens a watch or compares a range of keys: such a
+    /// request must go through module `admission` even if no client has a limit.
     pub(super) fn on_request(&mut self, request: &Request) -> bool {
         self.user.on_request(request);
         let mut needs_admission = false;
         accesses::for_each(request, &mut |operation, _| {
             self.timing.note(operation);
-            // Each of its reads and writes of keys counts against the limits.
+            // In the HTTP API, every read or write of keys counts against the limits, not just the first.
             self.is_admitted &= !self.is_http_api;
             needs_admission |= matches!(
                 operation,
@@ -113,7 +117,7 @@ impl Account {
         if top.is_counting() && is_denial(reply) {
             std::mem::take(&mut self.samples).deny(top, self.client(origin).identity);
         }
-        // The replica may have read the token only now.
+        // The token's user may have become known only with this reply. Count the watches for that user.
         if self.watches.is_some() && self.user.resolve(origin.2) {
             self.watches = Some(watches.count(self.client(origin).identity, 1));
         }
@@ -125,7 +129,7 @@ impl Account {
         }
     }
 
-    /// Writes the audit record, unless that is done.
+    /// Writes the call's audit record, unless it has been written already.
     pub(super) fn audit(
         &mut self,
         now: Now,

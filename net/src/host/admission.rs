@@ -1,4 +1,7 @@
-//! The way of a call's request to the replica.
+//! Admission control: decides when a client's request is passed to the replica.
+//!
+//! A *call* is a client's RPC or HTTP request. A client's *identity* is its user, else the name in its
+//! certificate, else its IP address.
 //!
 //! Most requests go straight there. The others pass these steps, and may wait at each:
 //!
@@ -32,7 +35,7 @@ const OPERATION_BYTES: usize = 160;
 
 #[derive(Debug, Default)]
 pub(super) struct Admission {
-    /// By the request that looks up their token.
+    /// The requests that wait for the user of their token, keyed by the ID of the lookup.
     identifying: BTreeMap<RequestId, Held>,
     throttle: Throttle,
     compares: LongCompares,
@@ -56,7 +59,8 @@ fn call_of<'a>(
 }
 
 impl Host {
-    /// A call has a request for the replica. One that `is_added` extends the call's oldest request.
+    /// Admits a call's request to the replica. If `is_added`, it reuses the ID of the call's oldest open
+    /// request, because all watches of a stream share one ID.
     pub(super) fn ask_for_call(
         &mut self,
         now: Now,
@@ -87,7 +91,7 @@ impl Host {
             }
         }
         if is_direct {
-            // A limit that is set later must not reorder the further steps of this call.
+            // Otherwise a limit that is set later could delay, and so reorder, this call's next requests.
             call.account.is_admitted |=
                 matches!(request.asked(), Request::Write(_) | Request::Read(Read::V3Range { .. }));
             return self.pass_to_replica(now, id, request, is_half_closed);
@@ -151,7 +155,8 @@ impl Host {
         self.on_verdict(now, verdict);
     }
 
-    /// The replica has looked up a token. If it is invalid, the request itself is denied for that.
+    /// Resumes the request that waited for this token lookup. An invalid token is not handled here: the
+    /// replica denies the request itself later.
     pub(super) fn on_identified(&mut self, now: Now, lookup: RequestId, reply: &Reply) {
         self.owners.swap_remove(&lookup);
         let held = self.admission.identifying.remove(&lookup).expect("a request waits for it");
@@ -212,7 +217,8 @@ impl Host {
         self.pass_to_replica(now, id, request, is_half_closed);
     }
 
-    /// A client that has half-closed may have given up, so its write is sent now or never.
+    /// Hands a request to the replica. A client that has half-closed its connection may have given up, so its
+    /// write fails if it cannot be sent at once.
     fn pass_to_replica(&mut self, now: Now, id: RequestId, request: Request, is_half_closed: bool) {
         self.has_asked = true;
         self.step(now, replica::Input::Request(id, request));
@@ -226,7 +232,7 @@ impl Host {
         self.effects.push(Effect::Reply(id, reply));
     }
 
-    /// Passes on the requests whose wait is over. It follows the replica's flush.
+    /// Passes on the delayed requests whose wait is over. Called after each `Flush` input to the replica.
     pub(super) fn release_requests(&mut self, now: Now) {
         if self.is_ending() {
             let waiting = self.admission.throttle.drain().chain(self.admission.compares.drain());
@@ -253,7 +259,8 @@ impl Host {
         }
     }
 
-    /// Tells the replica whose long work it has begun.
+    /// Tells the replica the client of each new request that needs several event-loop iterations, so that it
+    /// can divide its time equally between clients.
     pub(super) fn share_work(&mut self, now: Now) {
         for id in self.replica.take_new_work() {
             if let Some((call, connection, security, address)) =

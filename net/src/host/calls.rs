@@ -1,4 +1,7 @@
 //! Passes requests from a connection's events to the replica, and its replies back as responses.
+//!
+//! A *call* is a client's RPC or HTTP request. A *turn* is one iteration of the event loop. A *pulled*
+//! response is produced one piece at a time, whenever its connection has room for more output.
 
 use std::collections::VecDeque;
 
@@ -17,7 +20,7 @@ use crate::api::{Errand, Outcome, View};
 use crate::clients::{Clients, Connection, Server};
 use crate::http::{Body, Event, Request, StreamId};
 
-/// The work that each visited key counts as, in request bytes.
+/// Work is measured in request bytes. Visiting one key in the store counts as this many.
 const KEY_WORK: usize = 64;
 /// How many call deadlines one turn handles. A hundred thousand calls may expire at the same moment.
 const EXPIRED_PER_TURN: usize = 1_000;
@@ -259,7 +262,8 @@ impl Host {
         self.close_at_once(now, id);
     }
 
-    /// Has the driver do something, and tells the call when it is done.
+    /// Asks the driver, which does the I/O, to set the log level or to measure the process. Then resumes the
+    /// call.
     fn run(&mut self, now: Now, id: ConnectionId, stream: StreamId, errand: Errand) {
         match errand {
             Errand::LogLevel(level) => {
@@ -284,7 +288,7 @@ impl Host {
         self.statistics.page.take();
     }
 
-    /// Hands a request to the replica. Its reply comes by an effect, later.
+    /// Hands a request to the replica. The reply arrives later, as an `Effect::Reply`.
     pub(super) fn ask(&mut self, now: Now, owner: Owner, request: replica::Request) -> RequestId {
         self.requests += 1;
         let id = RequestId(self.requests);

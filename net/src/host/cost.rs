@@ -1,4 +1,4 @@
-//! What a request and its response count against a limit.
+//! How much a request and its response count against a client's rate limit.
 
 use quorra_core::replica::{Read, Reply, Request, Response};
 use quorra_core::store::command::Body;
@@ -14,14 +14,14 @@ const STREAMED_KEY_BYTES: u64 = 100;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Cost {
-    /// Visited keys. A request counts at least [`KEYS_PER_REQUEST`].
+    /// The number of visited keys, but at least [`KEYS_PER_REQUEST`] for a request.
     pub(super) keys: u64,
-    /// Of keys and values.
+    /// The total size of the keys and values that are written or returned.
     pub(super) bytes: u64,
 }
 
 impl Cost {
-    /// Both branches of a transaction count.
+    /// The estimated cost of a request before it runs. Both branches of a transaction count.
     pub(super) fn of_request(request: &Request, store: &v3::Store) -> Self {
         let (mut estimator, mut cost) = (store.estimator(), Self::default());
         accesses::for_each(request, &mut |operation, _| {
@@ -38,7 +38,7 @@ impl Cost {
         Self { keys: cost.keys.max(KEYS_PER_REQUEST), ..cost }
     }
 
-    /// What was not known from the request.
+    /// The additional cost that only the reply shows, such as the size of the returned data.
     pub(super) fn of_reply(reply: &Reply) -> Self {
         match &reply.outcome {
             Ok(Response::V3(Ok(answer))) => Self { keys: 0, bytes: answer_bytes(answer) as u64 },
@@ -48,7 +48,7 @@ impl Cost {
         }
     }
 
-    /// A read of the diagnostics API, without the one request that its admission has charged.
+    /// The cost of a scan by the diagnostics API, less the minimum that was charged before it began.
     pub(super) fn of_scan(Scan { keys, bytes }: Scan) -> Self {
         Self { keys: keys.saturating_sub(KEYS_PER_REQUEST), bytes }
     }

@@ -1,10 +1,11 @@
 //! Limits the memory of long-lived calls, such as watches.
 //!
-//! A watch may be idle indefinitely, so the progress rule of `budget` cannot apply. Such calls have
-//! their own limit in bytes, for all clients together. When it is exceeded, connections that hold
-//! more than half of an equal share are closed, newest first. So a client with few watches always
-//! finds room, and an established client with many keeps them when a greedy one arrives. Watchers
-//! share a v2 event, so only its queue slot counts here. The event itself counts in the
+//! Module `budget` frees memory by closing connections that make no progress, but a watch may rightly be idle
+//! forever. So such calls have their own limit in bytes, for all clients together. When it is exceeded,
+//! connections that hold more than half of the average are closed, newest first. So a client with few watches
+//! always finds room, and an established client with many keeps them when a greedy one arrives.
+//!
+//! Watchers share a v2 event, so only its queue slot counts here. The event itself counts in the
 //! [`Backlog`](crate::api::Backlog).
 
 use quorra_core::limits::{BACKLOG_BYTES_MAX, OPEN_CALLS_BYTES_MAX};
@@ -18,9 +19,10 @@ use crate::http::StreamId;
 
 /// The memory of a long-lived call in the host, its connection and the store, without its path.
 pub(super) const CALL_BYTES: usize = 1 << 10;
-/// How far below the limit closing connections brings the total.
+/// When the limit is exceeded, connections are closed until the total is this far below it.
 const FREED_BYTES: usize = OPEN_CALLS_BYTES_MAX / 16;
-/// What client buffers, and unsent v2 events, may each take during a lasting shortage of memory.
+/// The limit on client buffers, and separately on unsent v2 events, once `--memory-limit` has been rejecting
+/// writes for `GRACE`.
 const SHORT_BYTES_MAX: usize = if cfg!(test) { 256 << 10 } else { 4 << 20 };
 
 impl Waiting {
@@ -52,7 +54,8 @@ impl Host {
         call.weigh([&mut connection.calls_bytes, &mut self.calls_bytes]);
     }
 
-    /// Closes stalled connections if their buffers keep reads waiting or writes rejected.
+    /// Closes stalled connections if the memory of their buffers makes other reads wait, or may be the reason
+    /// why `--memory-limit` rejects writes.
     pub(super) fn limit_buffers(&mut self, now: Now) {
         let (held_bytes, _) = self.clients.budget.bytes();
         let blocks_writes = self.shortage.is_lasting(now.monotonic) && held_bytes > SHORT_BYTES_MAX;

@@ -1,6 +1,9 @@
 //! Notices a disk that has stopped answering, and logs that for as long as it lasts.
 //!
 //! Latency histograms count only the writes that have finished, so a hung disk looks idle in them.
+//!
+//! A *lane* is a queue of disk writes: one for the WAL, and one for the snapshot writer. A *ticket* is the
+//! sequence number of a batch of writes.
 
 use quorra_core::disk::{Lane, Ticket};
 use quorra_core::time::{Duration, Instant};
@@ -8,8 +11,8 @@ use quorra_core::time::{Duration, Instant};
 use crate::machine::{Level, LogEvent};
 use crate::statistics::DiskHang;
 
-/// A lane hangs if it has work and has finished none for this long. A batch of the snapshot writer
-/// takes several fsyncs.
+/// A lane hangs if it has work and has finished none for this long. The snapshot writer gets more time,
+/// because each of its batches takes several fsyncs.
 const WAL_HANGS_AFTER: Duration = Duration::from_secs(5);
 const SNAPSHOT_WRITER_HANGS_AFTER: Duration = Duration::from_secs(15);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);

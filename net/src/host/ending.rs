@@ -33,7 +33,7 @@ pub(super) enum Ending {
 }
 
 impl Ending {
-    /// When a flush is wanted.
+    /// When the event loop must wake up to continue the shutdown.
     pub(super) fn deadline(self) -> Option<Instant> {
         match self {
             Self::Finishing { until, look } => Some(until.min(look)),

@@ -15,7 +15,7 @@ use quorra_core::time::Instant;
 use super::installation_log::InstallationLog;
 use crate::machine::{Level, LogEvent};
 
-/// What has begun and is logged when it ends.
+/// The state that was seen last, so that only changes are logged.
 #[derive(Debug, Default)]
 pub(super) struct EventLog {
     /// When the running compaction began.
@@ -28,7 +28,7 @@ pub(super) struct EventLog {
 }
 
 impl EventLog {
-    /// The events of the replica's last turn.
+    /// The log lines for what the replica did in the last event-loop iteration.
     pub(super) fn of_turn(&mut self, now: Instant, replica: &Replica) -> Vec<LogEvent> {
         let mut events = Vec::new();
         for body in replica.administered() {

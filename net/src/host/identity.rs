@@ -1,5 +1,5 @@
-//! The identity of a client: its user, else the name in its certificate, else its IP address. `top`, the
-//! slow-request log, the audit log and limits all use it.
+//! The identity of a client: its user, else the name in its certificate, else its IP address.
+//! `quorractl top`, the slow-request log, the audit log and per-client limits all use it.
 
 use std::rc::Rc;
 
@@ -10,7 +10,7 @@ use quorra_core::store::{v2, v3};
 
 use super::Security;
 
-/// What a call has shown about its user. A token is looked up only when the name is needed.
+/// What is known about the user of a client's call. A token is looked up only when the name is needed.
 #[derive(Default)]
 pub(super) enum User {
     #[default]
@@ -18,13 +18,13 @@ pub(super) enum User {
     Token(Rc<str>),
     /// The password for this name has not been verified.
     Claimed(Rc<str>),
-    /// Its check has failed, and no later reply changes that.
+    /// The password check for this name has failed. Later replies do not change that.
     Rejected(Rc<str>),
     Named(Rc<str>),
 }
 
 impl std::fmt::Debug for User {
-    /// A token is as secret as a password.
+    /// Hides the content, because a token is as secret as a password.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("User(..)")
     }
@@ -35,7 +35,7 @@ impl std::fmt::Debug for User {
 pub(super) struct Client<'a> {
     pub(super) identity: &'a str,
     pub(super) source: Source,
-    /// With the port.
+    /// The remote address, including the port.
     pub(super) address: &'a str,
     /// The user name of a login that has not succeeded.
     pub(super) claimed: Option<&'a str>,
@@ -66,14 +66,14 @@ impl User {
         };
     }
 
-    /// The reply that follows a claim is the result of its password check.
+    /// Resolves `Claimed`: the replica's next reply is the result of the password check.
     pub(super) fn on_reply(&mut self, reply: &Reply) {
         let Self::Claimed(name) = self else { return };
         *self = match reply.outcome {
             Ok(Response::Authenticated(true) | Response::V3Auth(_) | Response::Done) => {
                 Self::Named(Rc::clone(name))
             }
-            // These are for a watch that the call has opened before.
+            // These replies belong to a watch that the call opened earlier, not to the password check.
             Ok(Response::V3Hits(_) | Response::V3WatchDenied { .. }) => return,
             _ => Self::Rejected(Rc::clone(name)),
         };

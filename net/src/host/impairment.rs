@@ -1,4 +1,8 @@
 //! Tells the open calls when this member can no longer serve them, and when it has recovered.
+//!
+//! A *call* is a client's RPC or HTTP request. A member is *impaired* while it applies none of the cluster's
+//! new writes: it is stalled (it stores none, although the others commit them), is cut off from the others,
+//! or receives a snapshot.
 
 use quorra_core::replica::Replica;
 use quorra_core::time::Now;
@@ -28,7 +32,7 @@ impl Impairment {
 }
 
 impl Host {
-    /// Visits all calls, if the impairment has changed.
+    /// Notifies every open call, if the impairment has changed.
     pub(super) fn follow_impairment(&mut self, now: Now) {
         let present = Impairment::of(&self.replica);
         let before = std::mem::replace(&mut self.impairment, present);

@@ -15,7 +15,7 @@ pub(super) struct InstallationLog {
 }
 
 impl InstallationLog {
-    /// The line that is due after a turn, if any.
+    /// The line to log after this event-loop iteration, if any.
     pub(super) fn of_turn(
         &mut self,
         now: Instant,

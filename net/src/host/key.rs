@@ -1,7 +1,12 @@
 //! The cluster key, with which members authenticate each other.
 //!
-//! The first leader that finds none generates one and replicates it through the log. The key
-//! identifies the member's history, so this is also where the host follows its [`Arbiter`].
+//! The first leader that finds no key generates one and replicates it through the log. The key also
+//! identifies the member's history. A *history* is one line of committed log entries, begun by a bootstrap, a
+//! restore or `--force-new-cluster`.
+//!
+//! When two histories meet (a split brain), the [`Arbiter`] decides whether this member may serve clients,
+//! and this module acts on that. A *verdict* is a stored decision between two histories, and the loser has
+//! *yielded*. The *links* are the connections to the peers.
 
 use quorra_core::history::Standing;
 use quorra_core::identity::MemberId;
@@ -46,7 +51,8 @@ impl Host {
             }
             _ => {}
         }
-        // A removal by a forced start lasts only as long as the verdict does.
+        // If `--force-new-cluster` on a peer removed this member, the removal holds only while this member's
+        // history has yielded. An operator can overrule that.
         self.statistics.split.was_removed = settings.was_removed && !settings.record.has_yielded();
         self.arbiter = Arbiter::new(settings, Some(store), &self.replica, now.monotonic);
         self.arbitrate(now);
@@ -79,7 +85,7 @@ impl Host {
         (split.explanations, split.refusal) = (explanations, self.arbiter.refusal());
         self.replica.freeze(self.arbiter.is_frozen());
         match (std::mem::replace(&mut split.is_withdrawn, is_withdrawn), is_withdrawn) {
-            // That ends watches, keep-alives, and the requests that are under way.
+            // Closing the client connections ends their watches, keep-alives and requests in flight.
             (false, true) => {
                 let clients = self.clients.connections.iter();
                 let clients = clients
@@ -94,8 +100,10 @@ impl Host {
         self.report_ready();
     }
 
-    /// Whether its disk holds what the member needs to return under its ID once it has published itself.
-    /// A restored member that has no key then would count as restored for a second time.
+    /// Whether the member may publish its name and client URLs, which marks it as started.
+    ///
+    /// Its disk must first hold what it needs to restart under its ID: a log and, after a restore, the
+    /// cluster key. Without the key, its next start would look like a second restore.
     pub(super) fn may_publish(&self) -> bool {
         let replica = &self.replica;
         replica.has_log()
@@ -121,7 +129,8 @@ impl Host {
         }
     }
 
-    /// Tells the links what this member holds, and logs its history once that is known.
+    /// Gives the links this member's history and position for their handshakes. Logs the history once it is
+    /// known.
     fn update_standing(&mut self, now: Now) {
         let was_known = self.links.has_history();
         self.links.set_standing(now.monotonic, self.replica.standing());
@@ -131,7 +140,8 @@ impl Host {
         }
     }
 
-    /// Logs, once, that a peer has another history. A peer of 0.2.0 does not say what it holds.
+    /// Logs, once, that a peer has another history. `theirs` is None if the peer has not described its data,
+    /// as in version 0.2.0.
     pub(super) fn report_split(
         &mut self,
         peer: MemberId,

@@ -1,4 +1,4 @@
-//! Ending a call, and the cleanup that some calls need afterwards.
+//! Ends a call (a client's RPC or HTTP request), and runs the cleanup that some calls need afterwards.
 //!
 //! A call that waits for a lock has a key in the lock's queue. If its client disconnects or times
 //! out, the key must be deleted, and it may not be known yet whether the key was written. So an
@@ -44,7 +44,7 @@ impl Host {
         let left = over.call.on_left(None, self.view_of_nobody(now));
         let heard = over.requests.newest().filter(|_| matches!(left, Left::Hear));
         for pending in over.requests.iter().filter(|it| Some(it.request) != heard) {
-            // As in etcd, these also count when the client gives up before the member does.
+            // As in etcd, slow reads and failed proposals include those that the client has abandoned.
             let read_since = pending.reads_since.filter(|_| !pending.is_watch);
             let is_slow = read_since.is_some_and(|since| now.monotonic.since(since) >= SLOW_READ);
             self.statistics.reads_slow += u64::from(is_slow);
@@ -63,7 +63,7 @@ impl Host {
         }
     }
 
-    /// The view for an ended call, which has no connection.
+    /// The context for the handlers of an ended call, which no longer has a connection.
     fn view_of_nobody(&self, now: Now) -> View<'_> {
         View {
             replica: &self.replica,

@@ -15,9 +15,9 @@ use super::throttle::Held;
 
 /// A transaction that compares fewer keys is not paced.
 const KEYS_MIN: usize = 2_000;
-/// No further one is proposed while the unanswered ones compare this many keys.
+/// No further transaction is proposed while those in flight compare this many keys in total.
 const PROPOSED_KEYS_MAX: usize = 50_000;
-/// One that has waited this long is refused. It is etcd's default request timeout.
+/// A transaction that has waited this long is refused. The value is etcd's default request timeout.
 const DELAY_MAX: Duration = Duration::from_secs(7);
 
 #[derive(Debug, Default)]
@@ -34,7 +34,8 @@ struct Waiting {
     held: Held,
     keys: usize,
     client: u64,
-    /// Each client has one transaction in a round.
+    /// The lowest round is proposed first. A client's waiting transactions get successive rounds, so that
+    /// clients take turns.
     round: usize,
     until: Instant,
 }

@@ -1,5 +1,9 @@
 //! A whole etcd server without an operating system.
 //!
+//! The *host* combines the *replica* (Raft, the WAL and the stores), the *links* (the connections to peers)
+//! and the client connections. A *driver* does all I/O for it. A *turn* is one iteration of the event loop. A
+//! *call* is a client's RPC or HTTP request.
+//!
 //! A driver's loop, the same in production and in the simulator:
 //!
 //! ```text
@@ -117,7 +121,7 @@ pub struct Host {
     effects: Effects,
     links: Links,
     arbiter: Arbiter,
-    /// The member is published, and is ready as soon as it serves clients.
+    /// The member has published its client URLs. `Action::Ready` is due as soon as it may serve clients.
     is_ready_due: bool,
     clients: Clients<Box<Waiting>>,
     /// The memory of all long-lived or growing calls, such as watches.
@@ -147,7 +151,7 @@ pub struct Host {
     key_is_asked: bool,
     /// The cluster version that was logged last, or empty.
     told_version: String,
-    /// Calls that wait until the process is measured.
+    /// Calls that wait for the driver's answer to `Action::Measure`.
     measuring: Vec<(ConnectionId, StreamId)>,
     actions: VecDeque<Action>,
     ending: Ending,
@@ -490,7 +494,7 @@ impl Host {
             let is_silent = requests.peek().is_none() && !measuring(*stream);
             is_silent || requests.any(|pending| pending.is_watch)
         });
-        // A client that has given up looks the same, so its writes must not be sent later.
+        // A half-close can also mean that the client has given up, so its waiting writes must not be sent.
         connection.calls.values().for_each(|call| call.requests.withdraw(&mut self.replica));
         self.on_input_ended(now, id, has_left);
     }
@@ -538,7 +542,8 @@ impl Host {
         self.step(now, replica::Input::Flush);
         self.links.set_levels(self.replica.state().level(), self.replica.levels().supported());
         if !self.links.has_history() && self.replica.state().cluster_key().is_some() {
-            // Before the first response: its peers may have reported that the history has yielded.
+            // Check for a split brain before the first response: peers may already have reported that another
+            // cluster has replaced this one, and then no client may be served.
             self.arbitrate(now);
         }
         self.close_v2();
@@ -615,11 +620,12 @@ impl Host {
             Effect::Reply(request, reply) => self.on_reply(now, request, reply),
             Effect::Members => {
                 let members = &self.replica.membership().members;
-                // While a new member replays the log, even its leader may not be a member yet.
+                // Keep connected peers too: while a new member replays the log, its member list may lack even
+                // the leader.
                 self.statistics.peers.retain(|id, peer| peer.is_up || members.contains_key(id));
                 self.links.set_members(now.monotonic, self.replica.membership());
                 self.tell_removal();
-                // A snapshot from the leader changes the members, too.
+                // This effect also follows a snapshot from the leader, whose state may disable the v2 API.
                 self.close_v2();
             }
             Effect::Notice(notice) => self.on_notice(now, notice),

@@ -1,4 +1,5 @@
-//! Samples the member's statistics once a second, records them, and sends its vitals to the peers.
+//! Samples the member's statistics once a second, records them, and sends a summary (its *vitals*) to the
+//! peers.
 
 use quorra_core::disk::{Lane, Ticket};
 use quorra_core::identity::MemberId;
@@ -12,7 +13,8 @@ use crate::statistics::{Condition, Figure, Histogram, KeysMethod, Vitals};
 use crate::version;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The window for findings. A single second may have no fsync, and so say nothing about the disk.
+/// The period over which the commit rate and the fsync latency are measured for diagnostics. A single second
+/// may have no fsync, and so say nothing about the disk.
 const PERIOD: Duration = Duration::from_secs(5);
 /// A disk is slow while its p99 WAL fsync latency is above this.
 const SLOW_DISK_MICROS: u64 = 25_000;
@@ -26,7 +28,7 @@ pub(super) struct Observer {
     syncs: Histogram,
     /// The WAL batch that is being timed, and when it was submitted. One is timed at a time.
     syncing: Option<(Ticket, Instant)>,
-    /// When this period began, and what was committed then.
+    /// When this period began, and the commit index at that time.
     period: (Instant, u64),
     /// The syncs of this period.
     period_syncs: Histogram,

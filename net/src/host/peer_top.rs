@@ -1,8 +1,9 @@
-//! The peers' side of `ClusterTop` and `MemberSeries`: sends this member's requests, and serves those of
-//! other members.
+//! The peer traffic behind the diagnostics RPCs `ClusterTop` (the load on all members) and `MemberSeries`
+//! (another member's metrics).
 //!
-//! The member that has the call authorizes it. A measurement for a peer takes a permit like a client's,
-//! and ends by itself. A lost message only makes the response list a member as missing.
+//! The member that receives the RPC authorizes it, and sends a request (a *survey*) to its peers. A peer's
+//! measurement counts against the same concurrency limit as one for a client, and ends without a further
+//! message. If a message is lost, the response only lists that member as missing.
 
 use prost::Message as _;
 use quorra_core::format::Level;
@@ -59,7 +60,8 @@ impl Host {
                 return;
             }
             self.peer_top.sent += 1;
-            // A response to the process before a restart must not match.
+            // Mix in the number of this start, so that a response to a survey from before a restart cannot
+            // match.
             let number = self.options.incarnation.0.rotate_left(32) ^ self.peer_top.sent;
             survey.number = Some(number);
             let request = TopMessage::Request(number, survey.request.clone());

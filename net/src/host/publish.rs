@@ -18,9 +18,9 @@ const LOG_INTERVAL: Duration = Duration::from_millis(10);
 /// Where the publishing stands.
 #[derive(Debug)]
 pub(super) enum Publish {
-    /// The next attempt is due then, once there is a leader.
+    /// The next attempt is due at this time, provided that there is a leader.
     Waiting(Instant),
-    /// The replica was asked.
+    /// The request is with the replica, and has no reply yet.
     Asked,
     /// The member is published.
     Done,

@@ -1,11 +1,12 @@
-//! Whether the process has memory to spare.
+//! Enforces `--memory-limit`. During a *shortage*, when memory is *short*, writes that add data are rejected.
 //!
 //! The allocator keeps freed memory for seconds or longer, and reuses it before it takes more from
 //! the system. So a shortage ends either when resident memory falls, or when enough data was
 //! deleted. In the second case, writes are admitted until the process grows again. That allowance
 //! has a ceiling, because something other than the stores may be growing.
 //!
-//! Deleting and compacting take memory before they free any, so their cost counts as used in advance.
+//! A *cleanup* (deleting keys and compacting) takes memory before it frees any, so that memory is reserved in
+//! advance.
 
 use quorra_core::replica;
 use quorra_core::time::{Duration, Instant, Now};
@@ -13,18 +14,20 @@ use quorra_core::time::{Duration, Instant, Now};
 use super::{Host, Level};
 use crate::statistics::MemoryUse;
 
-/// The part of the stores, or of the limit, that must be free again: a twentieth.
+/// A shortage can end once the stores have shrunk by a twentieth, or memory use is a twentieth below the
+/// limit.
 const FREED_PART: u64 = 20;
-/// After a deletion, writes are admitted up to this fraction above the limit.
+/// A deletion ends a shortage only if memory use exceeds the limit by at most 1/32.
 const EXCESS_PART: u64 = 32;
-/// A container has a quarter more than the limit. A cleanup may use half of that margin, less the
-/// buffers of a snapshot or a restart.
+/// The container is assumed to have 25% more memory than the limit. A cleanup may use half of that margin
+/// (1/8 of the limit), less `BUFFER_BYTES` for a snapshot or a restart.
 const CLEANUP_PART: u64 = 8;
 const BUFFER_BYTES: u64 = 16 << 20;
 /// How long a shortage lasts before slow clients lose their buffers.
 pub(super) const GRACE: Duration = Duration::from_secs(10);
 
-/// The part of the limit that is kept free, because a cleanup of this size does not fit in the margin.
+/// How much of the limit must stay free: the part of `cleanup_bytes` that does not fit in the container's
+/// margin above the limit.
 #[must_use]
 pub fn reserved_bytes(cleanup_bytes: u64, bytes_max: u64) -> u64 {
     cleanup_bytes.saturating_sub((bytes_max / CLEANUP_PART).saturating_sub(BUFFER_BYTES))
@@ -52,7 +55,8 @@ impl Shortage {
         self.since.is_some_and(|since| since + GRACE <= now)
     }
 
-    /// Whether a large backlog of v2 events has lasted as long. Watchers get that time to read a burst.
+    /// Whether both the shortage and a large backlog of v2 events have lasted for `GRACE`. Watchers get that
+    /// time to read a burst.
     pub(super) fn has_lasting_backlog(&mut self, now: Instant, is_large: bool) -> bool {
         self.backlog_since = is_large.then(|| self.backlog_since.unwrap_or(now));
         self.is_lasting(now) && self.backlog_since.is_some_and(|since| since + GRACE <= now)
@@ -89,7 +93,7 @@ impl Host {
             true => self.clients.budget.is_short,
             false => self.shortage.is_there(resident_bytes + reserved, bytes_max, stored_bytes),
         };
-        // Warnings compare the resident memory with this, and must come before writes are rejected.
+        // Report the limit less the reserve, so that memory warnings appear before writes are rejected.
         let limit_bytes = bytes_max.saturating_sub(reserved).max(1);
         let memory = MemoryUse { resident_bytes, limit_bytes, is_short };
         self.statistics.vitals.memory = Some(memory);

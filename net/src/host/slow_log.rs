@@ -8,10 +8,11 @@ use super::{Level, LogEvent};
 
 /// How much of a key is logged. It is copied, because a reference would keep the whole request alive.
 const KEY_BYTES_MAX: usize = 95;
-/// The clock is read once in each event-loop iteration, and no request is faster than this.
+/// The least duration that a request is assumed to take. The clock is read once in each event-loop iteration,
+/// so a fast request would otherwise take zero time.
 const TIME_MIN: Duration = Duration::from_micros(1);
 
-/// From when on a request is logged as slow.
+/// The durations at which a request is logged as slow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SlowThresholds {
     /// `--warning-unary-request-duration`: from the request to its response.
@@ -23,11 +24,12 @@ pub struct SlowThresholds {
 /// What every call keeps in case it turns out to be slow. It takes no allocation.
 #[derive(Debug)]
 pub(super) struct Timing {
-    /// It is in the future while a limit delays the request, because that time does not count.
+    /// When the request began. Set to the far future while a rate limit delays it, because that time does not
+    /// count.
     pub(super) since: Instant,
-    /// Since when the store works on it in slices.
+    /// When the store began the request, if it needs several event-loop iterations for it.
     pub(super) sliced_since: Option<Instant>,
-    /// The first range of keys, or else the first key.
+    /// The operation to log, with `key` and `end`: the first on a range of keys, or else the first of all.
     operation: &'static str,
     key: Excerpt,
     end: Excerpt,
@@ -84,7 +86,7 @@ impl Timing {
 }
 
 impl SlowThresholds {
-    /// The time of the request, and its time in the store, each if it is too long.
+    /// The request's total time, and its time in the store. Each is None if it is below its threshold.
     pub(super) fn exceeded(self, now: Instant, timing: &Timing) -> [Option<Duration>; 2] {
         let over = |since, most| Some(now.since(since).max(TIME_MIN)).filter(|took| *took >= most);
         [over(timing.since, self.request), over(timing.sliced_since.unwrap_or(now), self.apply)]

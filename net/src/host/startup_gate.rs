@@ -28,7 +28,7 @@ pub(super) enum StartupGate {
 }
 
 impl StartupGate {
-    /// When a flush is wanted.
+    /// When the event loop must wake up to release the held replies.
     pub(super) fn deadline(&self) -> Option<Instant> {
         match self {
             Self::Waiting { until, .. } => Some(*until),

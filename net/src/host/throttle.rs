@@ -1,8 +1,11 @@
 //! Enforces the rate limits of clients.
 //!
-//! An identity's meter holds the time at which all that it has used is paid for. A request may begin once
-//! that time is near. Until then it waits in a bounded queue, because etcd's Go client does not retry
-//! "too many requests". A request that is refused here was never proposed.
+//! Each identity (a user, a certificate's name or an IP address) has a *meter*, which holds the time at which
+//! its past requests are paid off at the allowed rate. Each request moves that time forward by its cost, and
+//! the next one may begin once it is at most `BURST` away.
+//!
+//! Until then the request waits in a bounded queue, because etcd's Go client does not retry "too many
+//! requests". A request that is refused here was never proposed.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
@@ -18,13 +21,14 @@ use super::cost::Cost;
 use crate::statistics::KEYS_PER_REQUEST;
 use crate::statistics::Throttled;
 
-/// An idle client may use this much of its rate at once.
+/// An idle client may use the allowance of this much time in one burst.
 const BURST: Duration = Duration::from_millis(100);
 /// A request that has waited this long is refused.
 const DELAY_MAX: Duration = Duration::from_secs(5);
 /// However large a request was, it blocks its client no longer than this.
 const DEBT_MAX: Duration = Duration::from_secs(60);
-/// Concurrent reads under a limit of bytes. Their size is known only from their replies.
+/// The most concurrent reads of a client whose bytes per second are limited. A read is charged only when its
+/// reply shows its size, so more of them could overshoot the limit by far.
 const READS_MAX: usize = 4;
 const RELEASED_PER_TURN: usize = 256;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
@@ -53,9 +57,9 @@ pub(super) struct Throttle {
 #[derive(Debug, Default)]
 struct Meter {
     limit: Cell<Limit>,
-    /// For requests, and for bytes.
+    /// When the past usage is paid off: under the limit on requests, and under the limit on bytes.
     paid_at: Cell<[Instant; 2]>,
-    /// Each unanswered read holds a clone.
+    /// Counts the unanswered reads: each holds a clone of this `Rc`.
     reads: Rc<()>,
 }
 
@@ -67,7 +71,7 @@ struct Queue {
     bytes: usize,
 }
 
-/// Charges the response to a request that was admitted.
+/// Held by an admitted request, so that the cost of its response can be added to the meter later.
 #[derive(Debug)]
 pub(super) struct Charge {
     meter: Rc<Meter>,
@@ -94,7 +98,7 @@ impl Meter {
         requests.max(bytes)
     }
 
-    /// When the next request may begin. None while it waits for a reply.
+    /// When the next request may begin. None while `READS_MAX` makes it wait for the reply to a read.
     fn opens_at(&self) -> Option<Instant> {
         let is_busy = self.limit.get().bytes > 0 && Rc::strong_count(&self.reads) > READS_MAX;
         (!is_busy).then(|| self.paid_at() - BURST)

@@ -1,4 +1,5 @@
-//! Feeds the measurements of `top` with what clients ask of the replica, whatever API they speak.
+//! Counts the requests of all APIs for `quorractl top`, which shows the busiest keys, prefixes or clients.
+//! Each run of `top` is a *measurement*, and may count only a weighted sample of the requests.
 //!
 //! Nothing here runs for a request unless a measurement is active.
 
@@ -19,11 +20,11 @@ const WATCHERS_PER_TICK: usize = 1_000;
 /// Operations of one transaction that are counted.
 const OPERATIONS_MAX: usize = 128;
 
-/// How a call's request was counted, so that a denial can correct that.
+/// What was counted for a request, so that it can be recounted as denied if authorization fails.
 #[derive(Debug, Default)]
 pub(super) struct Samples {
     counted: Vec<Sample>,
-    /// It has operations that are counted, whether or not it was part of a sample.
+    /// The request has operations that `top` counts, even if sampling has skipped it.
     has_operations: bool,
 }
 
@@ -121,7 +122,7 @@ pub(super) fn count_piece(top: &Measurements, client: &str, cost: Cost) {
     }
 }
 
-/// Counts a slice of the watchers for each measurement whose time is over.
+/// For each measurement that has finished counting requests, counts the next batch of watchers.
 pub(super) fn count_watchers(top: &Measurements, by_client: &WatchCounts, store: &Store) {
     top.forget_ended();
     for traffic in top.traffic.borrow().iter() {
@@ -149,8 +150,8 @@ fn changes_no_keys(request: &Request) -> bool {
     )
 }
 
-/// Which branch a transaction takes is not known yet, so the first that has operations counts. One that
-/// only compares counts as reads.
+/// The key accesses to count. A transaction's outcome is not known yet, so its first non-empty branch counts.
+/// If both are empty, its comparisons count as reads.
 fn accesses_of(request: &Request) -> Vec<Access<'_>> {
     let mut lists: [Vec<_>; 3] = Default::default();
     accesses::for_each(request, &mut |operation, branch| {

@@ -11,8 +11,8 @@ use quorra_core::time::Now;
 use super::{ConnectionId, Host, Listener, PEER_CONNECTIONS_RESERVED};
 use crate::clients::Server;
 
-/// The connection limit while memory is short. It is not zero, because a client must be able to
-/// connect and delete keys.
+/// The limit on client connections while `--memory-limit` is reached. It is not zero, because a client must
+/// be able to connect and delete keys.
 const CONNECTIONS_WHEN_SHORT: usize = 1_000;
 /// Half of the connections reserved for peers. The rest is for authenticated members.
 const PLACES: usize = PEER_CONNECTIONS_RESERVED / 2;

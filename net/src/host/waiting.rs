@@ -1,4 +1,4 @@
-//! The host's state for an open call.
+//! The host's state for an open call: a client's RPC or HTTP request that has not ended yet.
 
 use quorra_core::replica::{Replica, Request, RequestId};
 use quorra_core::time::Instant;
@@ -17,7 +17,7 @@ pub(crate) struct Waiting {
     pub(super) is_held: bool,
     /// The call's fixed memory, which counts only once `stays` is set.
     pub(super) bytes: usize,
-    /// The call's weight when it was last counted: see `crowd`.
+    /// The memory last counted for this call against the limit on long-lived calls: see `crowd`.
     pub(super) counted_bytes: usize,
     /// The call is long-lived: it waits for events, possibly forever.
     pub(super) stays: bool,
@@ -70,12 +70,12 @@ impl PendingRequests {
         self.others.retain(|pending| pending.request != request);
     }
 
-    /// Keeps the writes among them from being sent later.
+    /// Keeps the writes that are still waiting, for example for a leader, from being sent later.
     pub(super) fn withdraw(&self, replica: &mut Replica) {
         self.iter().filter(|it| it.is_proposal).for_each(|it| replica.withdraw(it.request));
     }
 
-    /// The request of the oldest one that is open.
+    /// The oldest request that is still open.
     pub(super) fn oldest(&self) -> Option<RequestId> {
         self.iter().min_by_key(|pending| pending.request).map(|pending| pending.request)
     }

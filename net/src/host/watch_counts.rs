@@ -1,10 +1,11 @@
-//! The number of open watches of each identity, in both APIs. They are counted before a limit is set, too.
+//! The number of open v2 and v3 watches of each client identity (user, certificate name or IP address). They
+//! are always counted, so that a limit that is set later includes the existing ones.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// No count is zero.
+/// The counts by identity. An entry is removed when it reaches zero.
 #[derive(Clone, Debug, Default)]
 pub(super) struct WatchCounts(Rc<RefCell<BTreeMap<Rc<str>, u64>>>);
 

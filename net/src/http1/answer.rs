@@ -7,7 +7,7 @@ use crate::http::{Body, LazyBody};
 pub(super) struct Answering {
     /// HEAD: no body is sent.
     pub(super) head_only: bool,
-    /// HTTP/1.0
+    /// The request uses HTTP/1.0.
     pub(super) old: bool,
     pub(super) keep_alive: bool,
     /// The request's body was not read to its end.

@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use crate::http::{Headers, Method};
 
-/// Fields that are parsed without an allocation.
+/// Up to this many header fields are parsed without an allocation.
 const FIELDS_USUAL: usize = 48;
 /// The most fields of one head.
 const FIELDS_MAX: usize = 4_096;

@@ -28,7 +28,8 @@ use crate::websocket;
 
 /// The limit on pipelined input that is buffered while a request is being served.
 const INPUT_BYTES_MAX: usize = 64 << 10;
-/// A lazy body is filled in pieces of about this size, while less than one waits in the output.
+/// A lazy body (one that is encoded while it is sent) is encoded in pieces of about this size, whenever the
+/// output holds fewer bytes than this.
 const PIECE_BYTES: usize = 64 << 10;
 /// How long a head may take from its first byte to its last.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -53,7 +54,7 @@ pub struct Connection {
     /// All input has been parsed, and contains no complete request yet.
     is_exhausted: bool,
     output: BytesMut,
-    /// The bytes that an announced chunk still lacks.
+    /// The bytes still to be written of the chunk that `announce` has begun.
     chunk_remaining: usize,
     state: RequestPhase,
     streams: u32,

@@ -1,5 +1,5 @@
-//! Sorts requests into classes. Each class has its own limits on a connection, so unread lists do not
-//! hold up a put, and waiting puts do not hold up a keep-alive.
+//! Sorts requests into classes. Each class has its own limits on a connection, so unread lists (reads of many
+//! keys) do not hold up a put, and waiting puts do not hold up a keep-alive.
 //!
 //! The class is a guess from the request alone. A wrong guess costs only fairness.
 

@@ -1,4 +1,9 @@
-//! One connection.
+//! The state machine of one HTTP/2 connection.
+//!
+//! A request is *delivered* when `next_event` returns it. Requests are sorted into *classes*, such as writes
+//! and lists of keys, each with its own limits. A *pulled* body is requested from its producer one *piece* at
+//! a time, when there is room to send it. A stream's *inbox* holds the gRPC messages that its call cannot
+//! take yet.
 
 mod answers;
 mod bodies;
@@ -35,7 +40,7 @@ const HELD_BYTES_MAX: usize = 64 << 20;
 const WAITING_BYTES_MAX: usize = 16 << 20;
 /// The assumed size of a response that has not been produced yet.
 const DUE_BYTES: usize = 16 << 10;
-/// How much other responses may send between two frames of large ones.
+/// Small responses go first, but after this many of their bytes a large response may send a frame.
 const PASSING_BYTES_MAX: usize = 64 << 10;
 /// Reading pauses when more events than this are queued. Five bytes on the wire can become an event of
 /// hundreds.
@@ -50,8 +55,8 @@ const PIECE_BYTES_MIN: usize = 4 << 10;
 /// Above this many buffered bytes of pulled bodies, more is pulled only if the connection can send it at
 /// once. Watch events thus neither wait for large responses nor pile up here.
 const PIECES_BYTES_MAX: usize = 256 << 10;
-/// Pulling stops entirely at this multiple of that limit. The margin is needed because one piece may be a
-/// large event with its previous key-value pair.
+/// Pulling stops entirely at this multiple of `PIECES_BYTES_MAX`. The margin is needed because one piece may
+/// be a large event with its previous key-value pair.
 const PIECES_PART: usize = 16;
 
 /// Appends a stream to a queue.
@@ -326,7 +331,7 @@ impl Connection {
             self.sender.give_up_table();
         }
         if let Some(window) = settings.window_initial {
-            // This updates every stream, so it is charged as one frame per stream.
+            // This updates every stream, so it counts once per stream against the rate limit on empty frames.
             self.reader.count_empty(now, self.streams.len())?;
             self.on_window_initial(window)?;
         }

@@ -5,7 +5,7 @@
 //! and writes on both sides. So while too little is sent for the window size to matter, such pings are
 //! acknowledged at most once per [`INTERVAL`].
 //!
-//! The invariant: every ping is answered, in order, and none waits longer than that.
+//! The invariant: every ping is acknowledged, in order, and none waits longer than `INTERVAL`.
 
 use quorra_core::time::{Duration, Instant};
 

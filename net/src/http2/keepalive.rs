@@ -1,8 +1,8 @@
 //! Pings: how often a client may send them, and when the server sends its own.
 //!
-//! The rules are grpc-go's as etcd configures it (reference section 1): the first ping is free; one
-//! that comes too early after the last is a strike, and so is each on an idle connection; the third
-//! strike ends the connection. Whatever the server sends on a stream forgives all strikes.
+//! The rules are grpc-go's, as etcd configures it. A client's ping counts as a *strike* if it follows the
+//! previous one too soon: within the configured interval, or within two hours if no stream is open. The third
+//! strike ends the connection. Whenever the server sends headers or data, the count is reset.
 
 use quorra_core::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use crate::http::Pings;
 
 /// How often a connection without streams may ping.
 const IDLE_PING_INTERVAL_MIN: Duration = Duration::from_secs(2 * 3600);
-/// Strikes that are forgiven.
+/// The most strikes that do not end the connection.
 const STRIKES_MAX: u32 = 2;
 /// The keepalive state of one connection.
 #[derive(Debug)]

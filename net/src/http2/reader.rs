@@ -42,8 +42,8 @@ pub(super) enum Frame<'a> {
     Other,
 }
 
-/// Those of the peer's settings that matter here. Frames are never longer than any peer must
-/// accept, and nothing is pushed.
+/// The peer's settings that matter here. Its frame size and push settings do not: this server sends only
+/// frames of a size that every peer must accept, and never pushes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Settings {
     /// The peer has set the size of its HPACK table.
@@ -60,8 +60,8 @@ struct Block {
     bytes: Vec<u8>,
 }
 
-/// The last header block, if it was small and left the table alone: a client that calls one method again
-/// and again sends the same bytes each time.
+/// Caches the last header block, if it was small and did not change the HPACK table. A client that calls one
+/// method repeatedly sends the same bytes each time.
 #[derive(Debug, Default)]
 struct Recent {
     block: Vec<u8>,
@@ -97,7 +97,7 @@ impl Reader {
         }
     }
 
-    /// What has come of a header block that is not complete.
+    /// The buffered size of an incomplete header block.
     pub(super) fn held_bytes(&self) -> usize {
         self.block.as_ref().map_or(0, |block| block.bytes.len())
     }

@@ -1,4 +1,7 @@
 //! What the server sends: frames in the output, as far as the peer's windows allow.
+//!
+//! A response body is either complete from the start, *lazy* (encoded while it is sent), *streamed* (its
+//! producer pushes pieces at any time) or *pulled* (its producer is asked for a piece when there is room).
 
 use std::collections::VecDeque;
 

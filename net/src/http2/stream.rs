@@ -25,15 +25,16 @@ pub(super) struct Stream {
     pub(super) pulled: bool,
     /// Its response is large, and waits until an earlier one is sent.
     pub(super) parked: bool,
-    /// How many checks in a row have found its large response without a window.
+    /// How many periodic stall checks in a row have found the stream's large response without a send window.
     pub(super) idle_checks: u8,
     /// Messages that arrived while delivery was paused, and are still undelivered.
     pub(super) inbox: Option<Box<Inbox>>,
     /// The request was delivered, so the API must be notified of a cancellation.
     pub(super) told: bool,
-    /// The request may not begin yet.
+    /// The request is deferred, because too many responses of its class are pending.
     pub(super) late: bool,
-    /// Known once the request is handed out.
+    /// The kind of request, which decides the limits that apply. Set when the request is delivered to the
+    /// API.
     pub(super) class: Class,
     /// The request's size, from its delivery until the response starts. Otherwise zero.
     pub(super) due_bytes: usize,
@@ -50,7 +51,8 @@ impl Stream {
         Self { incoming, head_only, rpc, ..Self::refused(true, window) }
     }
 
-    /// A stream that is answered without its request.
+    /// A stream whose request is refused without reaching the API. `open` means that the client is still
+    /// sending.
     pub(super) fn refused(open: bool, window: i64) -> Self {
         Self {
             incoming: if open { Incoming::Ignored } else { Incoming::Ended },

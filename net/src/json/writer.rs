@@ -1,4 +1,5 @@
-//! Writes any message by its declaration. Fields that are zero are left out, in etcd's dialects.
+//! Writes any protobuf message as JSON, using its field descriptors. The dialects that imitate etcd omit
+//! fields with zero values.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -2,6 +2,8 @@
 //!
 //! A message may grow at its end: from format level 2 on, a reader ignores fields that it does not
 //! know. Level 1 refuses them, so they are sent only when the cluster's level allows it.
+//!
+//! The *format level* is the cluster-wide version of the data and wire formats.
 
 use bytes::{Bytes, BytesMut};
 use quorra_core::codec::{DecodeError, Write};

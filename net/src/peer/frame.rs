@@ -30,7 +30,8 @@ pub const FRAME_HEADER_BYTES: usize = 8;
 const GREETING_BYTES_MAX: usize = 64 << 10;
 /// A control message; the longest lists the contexts of read-index requests.
 const CONTROL_BYTES_MAX: usize = 1 << 20;
-/// An append: small entries have headers longer than themselves.
+/// The size limit of an append. It has a wide margin, because a small entry's header is longer than its
+/// payload.
 const APPEND_BYTES_MAX: usize = limits::APPEND_BYTES_MAX + 8 * limits::APPEND_BYTES_TARGET;
 /// A snapshot chunk.
 const CHUNK_BYTES_MAX: usize = limits::CHECKPOINT_CHUNK_BYTES + (1 << 10);

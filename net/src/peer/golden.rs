@@ -1,6 +1,7 @@
 //! The exact bytes of every peer message, as released versions send and expect them.
 //!
-//! A line of `golden.txt` never changes. A new message gets a new line and a format level.
+//! A line of `golden.txt` never changes. A new message gets a new line, and is assigned a format level (the
+//! cluster-wide version of the data and wire formats).
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,11 @@
 //! The handshake messages of the peer protocol, and the reasons to reject a connection.
+//!
+//! The *opener* is the member that dials. An *incarnation* is the number of one start of a member. A *proof*
+//! is a message authentication code that shows cluster membership.
+//!
+//! A *history* is one line of committed log entries, begun by a bootstrap, a restore or
+//! `--force-new-cluster`. A member's *standing* tells its peers which history its data belongs to, as far as
+//! it knows.
 
 use std::fmt;
 

@@ -1,5 +1,12 @@
 //! A member's peer connections: dialing, handshakes, timeouts and reconnection.
 //!
+//! A *lane* is one of the three connections that a member dials to each peer: control, entries or bulk
+//! (snapshots). Each begins with a *hello* message. An *incarnation* is the number of one start of a member.
+//!
+//! A *history* is one line of committed log entries, begun by a bootstrap, a restore or
+//! `--force-new-cluster`. A member's *standing* tells its peers which history its data belongs to, as far as
+//! it knows.
+//!
 //! # Invariants
 //! - For each peer there is at most one outgoing and one incoming connection per lane. A newer incoming one
 //!   replaces an older one.
@@ -98,7 +105,7 @@ struct Peer {
     outgoing: BTreeMap<Lane, Outgoing>,
     incoming: BTreeMap<Lane, ConnectionId>,
     acknowledged: Position,
-    /// This member's per-member key, as received from the peer.
+    /// The key with which this member authenticates itself until it has the cluster key, as sent by the peer.
     introduction: Option<PeerKey>,
     /// The peer's incarnation in its last accepted hello.
     heard: Option<Incarnation>,
@@ -106,7 +113,10 @@ struct Peer {
     seen: Option<Incarnation>,
     /// The newest incarnation that has dialed this member and authenticated.
     newest: Option<Incarnation>,
-    /// Incarnations after `seen`, up to this one, run at another address on copies of the data directory.
+    /// The peer's incarnations after `seen`, up to this one, are refused.
+    ///
+    /// They had dialed this member, yet an older one still responded at the peer's URL, so they run elsewhere
+    /// on copies of its data directory.
     copies: Option<Incarnation>,
     /// The protocol version that it last used or asked for.
     version: format::Level,
@@ -177,7 +187,7 @@ impl Links {
         }
     }
 
-    /// Members have published their names and client URLs.
+    /// Copies the names and client URLs that members have published into the local member list.
     pub fn set_names(&mut self, membership: &Membership) {
         for (id, member) in &mut self.membership.members {
             if let Some(published) = membership.members.get(id) {
@@ -478,7 +488,7 @@ impl Links {
         self.try_send(now, to, message);
     }
 
-    /// The same, but returns a message that was not queued.
+    /// Like `send`, but returns the message if it was not queued.
     pub(crate) fn try_send(
         &mut self,
         now: Instant,
@@ -527,7 +537,7 @@ impl Links {
         &self.disk_hangs
     }
 
-    /// [`Self::tell_vitals`], and whether this member's disk hangs.
+    /// Like [`Self::tell_vitals`], but also reports whether this member's disk hangs.
     pub(crate) fn tell_health(
         &mut self,
         now: Instant,
@@ -545,7 +555,8 @@ impl Links {
         }
     }
 
-    /// Returns whether the message was queued. A response can be long, so it avoids the heartbeats' lane.
+    /// Sends a diagnostics message, and returns whether it was queued. It uses the bulk lane, because a long
+    /// response would delay heartbeats.
     pub(crate) fn send_top(&mut self, now: Instant, to: MemberId, message: &TopMessage) -> bool {
         let Some(&Outgoing { state: Attempt::Open(connection), .. }) =
             self.outgoing(to, Lane::Bulk).as_deref()

@@ -125,7 +125,8 @@ pub fn decode(frame: Frame) -> Result<Option<Message>, DecodeError> {
     }
 }
 
-/// Appends a member's vitals. What level 1 does not know comes last, and only if it is set.
+/// Appends a member's statistics. The fields that version 0.1.0 (format level 1) rejects come last, and only
+/// if they are set.
 pub(super) fn put_vitals(out: &mut BytesMut, vitals: &Vitals, hang: Option<DiskHang>) {
     frame::put(out, Kind::Vitals, |out| {
         control::put(out, vitals);

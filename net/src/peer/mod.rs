@@ -15,6 +15,9 @@
 //!
 //! A proof is a message authentication code that shows cluster membership: see `links/belonging.rs`.
 //!
+//! An *incarnation* is the number of one start of a member. The *mark* is the highest log entry that the
+//! receiver ever acknowledged to the sender.
+//!
 //! Input is never trusted: a length is checked before memory is allocated, a frame's checksum before it is
 //! decoded, and an entry's checksum before it is used. A protocol error closes the connection, and the sender
 //! reconnects.

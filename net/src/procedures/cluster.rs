@@ -16,11 +16,11 @@ use crate::proto::{
 
 /// How long a membership change is repeated while the cluster cannot accept it.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// How long a survey waits for quorum.
+/// How long `Cluster::survey` waits for the cluster to have quorum.
 const SURVEY_TIME: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// The roles of an unreachable member and of the leader in an overview.
+/// The roles that the `Overview` RPC reports for an unreachable member and for the leader.
 const SILENT: &str = "silent";
 const LEADS: &str = "leads";
 
@@ -30,10 +30,10 @@ const LEADS: &str = "leads";
 pub struct Survey {
     /// The cluster's ID.
     pub cluster: u64,
-    /// From a linearizable read.
+    /// The member list, from a linearizable read.
     pub members: Vec<Member>,
-    /// The IDs of those that the leader, or the member that was asked, is connected to. The caller's
-    /// own network does not matter.
+    /// The IDs of the running members, as seen by the leader or by the member that was asked. It does not
+    /// matter whether this client can reach them.
     pub up: Vec<u64>,
 }
 
@@ -67,20 +67,20 @@ pub struct Cluster<'a, E> {
 }
 
 impl<'a, E: Environment> Cluster<'a, E> {
-    /// For endpoints that the operator has named. It learns those of the other members, because a
-    /// procedure may remove the members that were named.
+    /// A client for endpoints that the operator has named. It also learns the other members' endpoints,
+    /// because a procedure may remove the members that were named.
     pub fn new(environment: &'a E, endpoints: Vec<Endpoint>) -> Self {
         let survey_time = SURVEY_TIME;
         Self { environment, endpoints, learns: true, id: None, successor: None, survey_time }
     }
 
-    /// The same, but a survey waits this long for quorum.
+    /// Sets how long `survey` waits for quorum.
     #[must_use]
     pub fn waiting(self, survey_time: Duration) -> Self {
         Self { survey_time, ..self }
     }
 
-    /// For these endpoints of this cluster, and no others.
+    /// A client that uses only these endpoints, and only if they belong to the cluster `id`.
     pub(super) fn exactly(environment: &'a E, endpoints: Vec<Endpoint>, id: u64) -> Self {
         Self { learns: false, id: Some(id), ..Self::new(environment, endpoints) }
     }
@@ -109,7 +109,7 @@ impl<'a, E: Environment> Cluster<'a, E> {
     async fn try_survey(&mut self) -> Result<Survey, CallError> {
         let members = self.list().await?;
         let mut seen = self.overview(&self.endpoints[0]).await?;
-        // A follower may be the only one that cannot reach a member.
+        // Ask the leader too, because a follower may be the only one that cannot reach a member.
         let is_doubtful = seen.iter().any(|member| member.role == SILENT);
         let leader = seen.iter().find(|member| is_doubtful && member.role == LEADS);
         let is_leaders =
@@ -149,7 +149,7 @@ impl<'a, E: Environment> Cluster<'a, E> {
         }
     }
 
-    /// The lists of all endpoints that answer without quorum. They may be outdated.
+    /// The local member list of each endpoint that responds. They need no quorum, and may be outdated.
     pub(super) async fn local_lists(&self) -> Vec<Vec<Member>> {
         let mut lists = Vec::new();
         for endpoint in &self.endpoints {
@@ -172,8 +172,8 @@ impl<'a, E: Environment> Cluster<'a, E> {
                 Err(error) => errors.push(error),
             }
         }
-        // A refusal is more informative than no response, and one distrusted endpoint says nothing about the
-        // others.
+        // Return the most informative error: a refusal before a missing response, and last a certificate
+        // error, which says nothing about the other endpoints.
         let rank = |error: &CallError| match (error, error.cause()) {
             (CallError::Distrusted(_), _) => 3,
             (CallError::Unreachable(_), _) => 2,
@@ -213,7 +213,7 @@ impl<'a, E: Environment> Cluster<'a, E> {
     ) -> Result<Vec<Member>, Error> {
         let deadline = self.environment.now() + PATIENCE;
         loop {
-            // A change that timed out may have been applied, so the list decides.
+            // A change that timed out may have been applied, so each attempt first reads the member list.
             let (members, result) = match self.list().await {
                 Ok(members) => {
                     let result = match self.next(plan, step, &members) {
@@ -307,7 +307,8 @@ enum Next<'a> {
     Request(Change<'a>),
 }
 
-/// Adds which learner is in the way. A mistyped URL leaves one that never starts.
+/// Extends a "too many learners" error with the learner that is in the way. One that never started is
+/// preferred, because it may be left over from a mistyped URL.
 fn naming_learner(text: String, members: &[Member]) -> String {
     match members.iter().filter(|it| it.is_learner).max_by_key(|it| it.name.is_empty()) {
         Some(Member { id, peer_urls, .. }) => format!(

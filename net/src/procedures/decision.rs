@@ -83,7 +83,7 @@ pub fn restored_id(id: ClusterId, token: &str) -> ClusterId {
 }
 
 impl Newcomer {
-    /// What it would bootstrap.
+    /// The IDs and members with which this member would bootstrap a cluster.
     #[must_use]
     pub fn intended(&self) -> Bootstrap {
         founder(&self.peer_urls, self.initial_cluster.values(), &self.token)
@@ -117,8 +117,10 @@ impl Newcomer {
         restored_id(running.cluster, &self.token) == running.cluster
     }
 
-    /// Whether this is its own cluster, even if that has other IDs than the flags give. Only a new
-    /// token asks for a second cluster at the same addresses.
+    /// Whether `running` was created with this member's `--initial-cluster-token`.
+    ///
+    /// If so, it counts as this member's cluster even if the flags give other IDs. An operator who wants a
+    /// second cluster at the same addresses must choose a new token.
     fn shares_token(&self, running: &Running) -> bool {
         let is_initial = |it: &Member| it.id == MemberId::of_bootstrap(&it.peer_urls, &self.token);
         self.is_restored(running) || running.members.iter().any(is_initial)
@@ -225,7 +227,8 @@ impl Round<'_> {
         let Some(own) = unstarted else {
             return newcomer.rejoin_wiped.then(|| Decision::Rejoin(running.clone()));
         };
-        // Its first start would be recorded by a quorum, which may have included itself.
+        // If this member had started before, a quorum would have recorded that. That quorum may have included
+        // this member, so enough other voters must respond to overlap with the rest of it.
         let voters = running.members.iter().filter(|it| !it.is_learner).count();
         let is_witness =
             |answer: &Answer| answer.running().is_some_and(|list| list.cluster == running.cluster);
@@ -307,7 +310,8 @@ impl Round<'_> {
                             .into(),
                     );
                 }
-                // With the same cluster ID, this member has been removed.
+                // If the cluster has the intended ID but does not list this member, it has removed this
+                // member.
                 _ if running.has_started
                     && (newcomer.requires_all_members
                         || running.cluster == intended.cluster && by_id().is_none()) =>
@@ -353,7 +357,7 @@ impl Round<'_> {
         ))
     }
 
-    /// The other members whose most informative answer matches, in words.
+    /// Describes, for a message, each other member whose most informative answer satisfies `matches`.
     fn describe(&self, matches: impl Fn(&[String], &Answer) -> bool) -> String {
         let unasked = Answer::Unknown("it has this member's URL".into());
         let line = |(name, urls): (&String, &Vec<String>)| {

@@ -1,7 +1,11 @@
-//! Whether `--force-new-cluster` forces anything.
+//! Decides whether `--force-new-cluster` takes effect or is ignored.
 //!
 //! The flag is often left in a member's settings, and would then split its cluster at the next restart.
 //! So the member first asks its former peers, and starts as an ordinary member if they are still there.
+//!
+//! A *history* is one line of committed log entries, begun by a bootstrap, a restore or
+//! `--force-new-cluster`. When two histories meet, a stored *verdict* can decide between them. The loser has
+//! *yielded*, and serves no clients.
 
 use std::time::Duration;
 
@@ -14,9 +18,10 @@ use super::{Answer, Environment, HttpAnswer, Level};
 use crate::arbitration::Record;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// How long the peers may take to start, if the flag was left on.
+/// How long to wait for the peers to start, if the flag was already set at an earlier start.
 const LEFT_ON_WAIT: Duration = Duration::from_secs(20);
-/// The sender is deciding about a forced start. The value is random for each start.
+/// A response header that says that its sender is still deciding about `--force-new-cluster`. The value is
+/// random for each start.
 const STARTING: &str = "X-Quorra-Starting";
 
 /// A start with `--force-new-cluster`, on a directory that holds a member.
@@ -125,7 +130,8 @@ impl ForcedStart {
                 return if is_successor { Found::Successor } else { Found::Other };
             }
             _ if history.is_some() => history == former.history,
-            // Earlier versions do not name their history. A new one does not list this member as started.
+            // Versions before 0.4.0 do not name their history. But a new history would not list this member
+            // as started, so the member list tells them apart.
             (_, Some(running)) => {
                 let mut members = running.members.iter();
                 running.cluster == former.membership.cluster
@@ -136,7 +142,8 @@ impl ForcedStart {
         if is_intact { Found::Intact } else { Found::Other }
     }
 
-    /// A copy at another address may always be forced: its former peers never reach it.
+    /// Whether this process runs at the member's listed peer URL. If not, it runs on a copy of the data and
+    /// may always be forced, because its former peers never reach it.
     fn is_at_own_address(&self, found: &[(&Member, Found)]) -> bool {
         match found.iter().find(|(member, _)| member.id == self.former.member) {
             Some((_, Found::ThisProcess)) => true,
@@ -148,7 +155,7 @@ impl ForcedStart {
         }
     }
 
-    /// Why nothing is forced, if so.
+    /// The reason to ignore the flag, if there is one.
     fn objection(&self, found: &[(&Member, Found)]) -> Option<&'static str> {
         let voters = found.iter().filter(|(member, _)| !member.is_learner);
         let others = voters.clone().filter(|(member, _)| member.id != self.former.member);

@@ -1,7 +1,12 @@
 //! `--join-history`: a member whose history has yielded joins the one that serves.
 //!
-//! Its flags may not list that cluster, so the operator names one of its peer URLs. Once a member has
-//! responded there with the named history, the rest is a rejoin.
+//! A *history* is one line of committed log entries, begun by a bootstrap, a restore or
+//! `--force-new-cluster`. When two histories meet, a stored *verdict* can decide between them. The loser has
+//! *yielded*, and serves no clients.
+//!
+//! The member's `--initial-cluster` may not list the serving cluster, so the operator names one of that
+//! cluster's peer URLs. Once a member has responded there with the named history, this member gets a new ID
+//! as with `--rejoin-wiped`.
 
 use std::collections::BTreeMap;
 

@@ -80,7 +80,7 @@ pub trait Environment {
 /// A client URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
-    /// With its scheme.
+    /// The URL, including its scheme.
     pub url: String,
     /// Whether a password or a token may be sent there.
     pub is_trusted: bool,

@@ -1,4 +1,5 @@
-//! A rejoining member's changes to its own membership, authorized by its peer certificate.
+//! Lets a member that has lost its data (`--rejoin-wiped`) remove, add and promote itself through the peer
+//! port, authorized by its peer certificate.
 //!
 //! This route is needed if `root` has no password. The server side is `api::v3::own_membership`.
 
@@ -20,12 +21,13 @@ pub(super) struct PeerRoute {
     pub(super) peers: Vec<String>,
     /// From `--peer-secret-file`.
     pub(super) secret: Option<PeerKey>,
-    /// Allows adding a learner at the URLs of the member that was removed.
+    /// A token that a peer issues before the old member is removed. It allows adding a learner at that
+    /// member's URLs.
     ticket: Option<String>,
 }
 
 impl PeerRoute {
-    /// Requests a change as a client, and from a peer if that is not authorized.
+    /// Requests a change through the client API, and through the peer port if the client API denies it.
     pub(super) async fn request<E: Environment>(
         &mut self,
         cluster: &Cluster<'_, E>,

@@ -1,4 +1,7 @@
 //! What a member without data learns from the others: `GET /members` on their peer ports.
+//!
+//! The constants are the names of response headers. A *history* is one line of committed log entries, begun
+//! by a bootstrap, a restore or `--force-new-cluster`.
 
 use std::fmt::{self, Write};
 
@@ -14,7 +17,7 @@ pub(crate) const CLUSTER: &str = "X-Etcd-Cluster-Id";
 pub(crate) const CODE: &str = "X-Quorra-Code";
 /// `CLUSTER/MEMBER`: the sender has no data, and would bootstrap with these IDs.
 const EMPTY: &str = "X-Quorra-Empty";
-/// The index up to which the member list is applied. Versions before 0.3.0 send none of these four.
+/// The sender's applied index. Versions before 0.3.0 send neither this header nor the next three.
 pub(crate) const APPLIED: &str = "X-Quorra-Applied";
 /// Present if the sender has had a leader, or was restored.
 pub(crate) const STARTED: &str = "X-Quorra-Started";
@@ -22,7 +25,8 @@ pub(crate) const STARTED: &str = "X-Quorra-Started";
 pub(crate) const RESTORED: &str = "X-Quorra-Restored";
 /// See [`members_proof`].
 pub(crate) const PROOF: &str = "X-Quorra-Proof";
-/// The history that generated the sender's cluster key. Versions before 0.4.0 send none of these three.
+/// The history that generated the sender's cluster key. Versions before 0.4.0 send neither this header nor
+/// the next two.
 pub(crate) const ROOT: &str = "X-Quorra-Root";
 /// The sender's history.
 pub(crate) const HISTORY: &str = "X-Quorra-History";
@@ -170,7 +174,7 @@ impl Answer {
 pub struct Running {
     /// Its ID.
     pub cluster: ClusterId,
-    /// Their peer URLs are sorted.
+    /// The members, each with its peer URLs sorted.
     pub members: Vec<Member>,
     /// The index up to which the list is applied, if the member has said so.
     pub applied: Option<u64>,

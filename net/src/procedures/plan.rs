@@ -38,7 +38,7 @@ impl fmt::Display for Step {
 pub struct Plan {
     /// The new member's peer URLs, sorted.
     pub peer_urls: Vec<String>,
-    /// Empty if a running voter has the name and those URLs.
+    /// The remaining steps. Empty if a running voter already has the requested name and peer URLs.
     pub steps: Vec<Step>,
 }
 
@@ -118,8 +118,8 @@ impl Plan {
                 .collect(),
         };
         if let Some(old) = old {
-            // While a voter is down, `--strict-reconfig-check` can refuse even a learner, and a
-            // promotion would raise the quorum.
+            // Remove the old member first if it is down, and otherwise last. While a voter is down,
+            // `--strict-reconfig-check` can refuse even a learner, and a promotion would raise the quorum.
             steps.insert(if is_up(old) { steps.len() } else { 0 }, Step::Remove(old.id));
         }
         Ok(Self { peer_urls, steps })

@@ -1,4 +1,5 @@
-//! The first start of a member, and `--rejoin-wiped`, by which a member replaces its former self.
+//! The first start of a member, and `--rejoin-wiped`, by which a member that has lost its data returns under
+//! a new ID.
 //!
 //! Before its start, a rejoining member removes the ID at its own peer URLs and adds itself as a
 //! learner. After its start it asks for its promotion.
@@ -19,7 +20,7 @@ use super::{
 };
 use crate::proto::Member;
 
-/// How long peers may take to answer before a bootstrap with plain flags (etcd), and otherwise.
+/// How long peers may take to answer before an ordinary etcd-style bootstrap. All other cases use `TIMEOUT`.
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the other members may take to notice that the old process has gone.
@@ -48,7 +49,8 @@ pub(super) async fn ask(
         heard.proved.extend(result.iter().flat_map(|answer| trust.proved_urls(&url, answer)));
         heard.answers.insert(url, Answer::read(&result));
     }
-    // If some history is serving, ignore the member lists of those that have yielded.
+    // After a split brain, if one side serves clients, ignore the member lists of peers that have stopped
+    // serving.
     if heard
         .answers
         .values()
@@ -65,8 +67,8 @@ pub(super) async fn ask(
 /// Decides whether a member without data bootstraps, joins or rejoins, and waits until that can be decided
 /// safely. See [`decide`] for `identify`.
 ///
-/// Meanwhile, the driver of a member whose state is `new` answers `GET /members` with
-/// [`empty_answer`](super::empty_answer). It stops that before it writes any data.
+/// Meanwhile, with `--initial-cluster-state=new`, the caller answers `GET /members` with
+/// [`empty_answer`](super::empty_answer). It must stop doing so before it writes any data.
 ///
 /// # Errors
 /// If the member must not start.
@@ -154,7 +156,8 @@ fn announce(environment: &impl Environment, newcomer: &Newcomer) {
     }
 }
 
-/// A client for the other voters of this cluster, and whether it withholds the password from all.
+/// A client for the other voters of this cluster. The flag is true if root's password is configured, but no
+/// endpoint is trusted to receive it.
 fn connect<'a, E: Environment>(
     environment: &'a E,
     newcomer: &Newcomer,

@@ -96,7 +96,10 @@ pub async fn replace<E: Environment>(
     Ok(())
 }
 
-/// A mistyped name must not add a member. An even number of voters shows that one is missing.
+/// Fails for an unknown name, so that a typo does not add a member.
+///
+/// An interrupted replacement may already have removed the name. That is assumed if the new member is listed,
+/// or the number of voters is even.
 fn check_is_known(name: &str, plan: &Plan, members: &[Member]) -> Result<(), String> {
     let voters = members.iter().filter(|member| !member.is_learner).count();
     if members.iter().any(|it| it.name == name) {

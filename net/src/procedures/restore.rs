@@ -1,7 +1,8 @@
 //! Whether a restore may fill an empty data directory, given what the other members hold.
 //!
-//! `restore --if-new` runs before every start, so it also runs after a volume is lost. Two such members would
-//! form a cluster with old data beside the member that has the current data.
+//! `restore --if-new` runs before every start, so it also runs after a volume is lost. If two of three
+//! members lost their volumes and restored, they would form a cluster with old data beside the member that
+//! has the current data.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,7 +23,7 @@ const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct RunningCluster {
     /// Its cluster ID.
     pub id: ClusterId,
-    /// It was restored with this member, which has never started.
+    /// The cluster was restored with this member in its member list, and this member has not started yet.
     pub awaits_member: bool,
     /// This member has run in it, and so may have voted and acknowledged writes.
     pub has_run_member: bool,

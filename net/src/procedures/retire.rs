@@ -18,7 +18,7 @@ pub enum Retirement<'a> {
     Listed(&'a [&'a str]),
     /// All but these: each is `NAME=PEER_URL`.
     AllBut(&'a [&'a str]),
-    /// The same, but it is no error if no member answers at all.
+    /// Like `AllBut`, but it is no error if no member answers at all.
     AllButIfReachable(&'a [&'a str]),
 }
 
@@ -81,13 +81,14 @@ pub async fn retire<E: Environment>(
     Ok(())
 }
 
-/// A member may have failed since the plan was made, or another run may have removed it.
+/// Checks again that the remaining voters have quorum. Since the plan was made, one of them may have failed,
+/// or have been removed by another run.
 async fn confirm_quorum<E: Environment>(
     cluster: &mut Cluster<'_, E>,
     leaving: &[u64],
     step: Step,
 ) -> Result<(), Error> {
-    // After the leader's removal, the others need a moment to elect one and to report.
+    // Retry: after the leader's removal, the others need a moment to elect a new one and report who is up.
     let mut attempts = 0;
     loop {
         let survey = cluster.survey().await;
@@ -107,8 +108,8 @@ async fn confirm_quorum<E: Environment>(
     }
 }
 
-/// Whether the members that answer without quorum list only these. None if none answers. A login needs
-/// quorum, so the peer ports are asked too.
+/// Whether the local member lists, which need no quorum, contain only the members in `pairs`. None if no
+/// member answers. A login needs quorum, so the peer ports are asked too.
 async fn lists_only<E: Environment>(cluster: &Cluster<'_, E>, pairs: &[&str]) -> Option<bool> {
     let urls: Vec<_> =
         pairs.iter().filter_map(|it| pair(it)).map(|(_, url)| url.to_owned()).collect();

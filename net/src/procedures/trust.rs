@@ -1,6 +1,7 @@
 //! Where a rejoining member may send the password of `root`.
 //!
-//! It finds client URLs in its peers' member lists, and whatever listens at a peer's address can write
+//! A member that has lost its data (`--rejoin-wiped`) may need that password to change the membership. It
+//! finds client URLs in its peers' member lists, but any process that listens at a peer's address can forge
 //! such a list.
 
 use quorra_core::peer_key::PeerKey;

@@ -1,4 +1,5 @@
-//! How a message is declared: once, and all else follows from the Rust types of its fields.
+//! The macros that declare protobuf messages. A message's encoding and descriptor are derived from the Rust
+//! types of its fields.
 //!
 //! ```text
 //! messages! {

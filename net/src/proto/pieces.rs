@@ -16,7 +16,7 @@ pub const LAZY_BYTES_MIN: usize = 64 << 10;
 /// A record's position in a response, and how much of it to encode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
-    /// The number of the list's field.
+    /// The protobuf field number of the list that contains the record.
     pub field: u8,
     /// Which fields of the record are included.
     pub detail: Detail,

@@ -19,12 +19,12 @@ fn put_long_varint(out: &mut BytesMut, value: u64) {
     out.put_slice(&bytes[..length]);
 }
 
-/// Bytes of a number field with a one-byte key.
+/// The encoded size of a varint field with a one-byte tag.
 pub(super) fn number_bytes(value: u64) -> usize {
     if value == 0 { 0 } else { 1 + varint_bytes(value) }
 }
 
-/// Appends a number field with this number (below 16).
+/// Appends a varint field. `field` must be below 16, so that the tag takes one byte.
 pub(super) fn put_number(out: &mut BytesMut, field: u8, value: u64) {
     if value != 0 {
         out.put_u8(field << 3);
@@ -32,7 +32,7 @@ pub(super) fn put_number(out: &mut BytesMut, field: u8, value: u64) {
     }
 }
 
-/// Bytes of a present field with a length and a one-byte key.
+/// The encoded size of a length-delimited field with a one-byte tag and `bytes` of content.
 pub(super) fn delimited_bytes(bytes: usize) -> usize {
     1 + varint_bytes(bytes as u64) + bytes
 }

@@ -1,4 +1,5 @@
-//! A client's request on its way to an endpoint, and the answer on its way back.
+//! An *exchange* of the v2 proxy: a client's request on its way to an endpoint (a member's client URL), and
+//! the response on its way back.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -32,7 +33,7 @@ pub(super) struct Exchange {
     query: Option<Bytes>,
     headers: Headers,
     body: Bytes,
-    /// Added to the answer (CORS).
+    /// The allowed CORS origin to add to the response.
     origin: Option<Bytes>,
     began: Now,
     /// How many endpoints there were to try.
@@ -156,7 +157,8 @@ impl Proxy {
         let Some(exchange) = self.exchanges.get_mut(&id) else { return };
         match exchange.progress {
             Progress::Due if upstream.was_stale() => {
-                // The others that are idle are likely to be stale as well.
+                // The endpoint had closed this pooled connection, so its other idle ones are probably dead
+                // too.
                 let url = upstream.url.clone();
                 for idle in self.lines.release(|other| *other != *url) {
                     self.close_upstream(idle);

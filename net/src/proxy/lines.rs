@@ -1,4 +1,4 @@
-//! The pools of upstream connections, and the exchanges that wait for a connection.
+//! The proxy's pools of upstream connections, and the exchanges (client requests) that wait for a connection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,7 +1,8 @@
 //! The audit log: one line of JSON for each request.
 //!
-//! The lines of a turn are offered to a queue of the driver's before that turn's responses are sent. If
-//! the queue is full they are dropped and counted, and the next lines begin with a record of the gap.
+//! The driver, which does the member's I/O, writes the log from a queue. The lines of a turn (one event-loop
+//! iteration) are offered to that queue before the turn's responses are sent. If the queue is full they are
+//! dropped and counted, and the next lines begin with a `gap` record that says so.
 
 mod nesting;
 mod record;
@@ -45,7 +46,7 @@ pub(super) struct AuditLog {
     records: u64,
     /// The cached prefix of all lines with this timestamp.
     start: (WallTime, BytesMut),
-    /// Since when records are dropped, and how many.
+    /// The time of the first dropped record and the number dropped, until a `gap` record reports them.
     gap: Option<(WallTime, u64)>,
     /// The records that were queued, and dropped, since the member started.
     pub(super) totals: (u64, u64),
@@ -158,7 +159,7 @@ fn put_raw<const N: usize>(out: &mut Vec<u8>, parts: [&str; N]) {
     }
 }
 
-/// [`put`] for a word of our own, which needs no escaping.
+/// Like [`put`], for a constant string that needs no escaping.
 #[inline(always)]
 fn put_word(out: &mut Vec<u8>, name: &str, word: &'static str) {
     put_raw(out, [",\"", name, "\":\"", word, "\""]);

@@ -1,6 +1,7 @@
 //! Marks the ranges that a nested transaction has skipped.
 //!
-//! A record's ranges are written when the request arrives, but only the reply says which branches ran.
+//! An audit record lists the key ranges of all branches of a transaction. They are encoded when the request
+//! arrives, but only the reply says which branches ran.
 
 use quorra_core::replica::{Read, Request};
 use quorra_core::store::command::Body;
@@ -55,7 +56,8 @@ impl Shape {
         Self { compares: txn.compares.len(), branches }
     }
 
-    /// Appends one flag for each range, in the order of `accesses::for_each`. What did not run has no answer.
+    /// Appends one flag for each range, in the order of `accesses::for_each`. `answer` is this transaction's
+    /// result, or None if it did not run.
     fn list_skipped(&self, answer: Option<&Answer>, outermost_ran: bool, skipped: &mut Vec<bool>) {
         skipped.extend(std::iter::repeat_n(outermost_ran && answer.is_none(), self.compares));
         for (is_success, branch) in [true, false].into_iter().zip(&self.branches) {

@@ -2,6 +2,9 @@
 //!
 //! It is built from keys, names and status codes only. Error messages are left out, because they can
 //! quote values.
+//!
+//! A *call* (a client's RPC or HTTP request) makes requests to the replica, which holds Raft and the stores.
+//! A *reply* comes from the replica, and a *response* goes to the client.
 
 mod http_api;
 
@@ -38,7 +41,7 @@ pub(in crate::host) struct Record {
     ranges: Vec<u8>,
     ranges_omitted: u64,
     nesting: Option<Box<Nesting>>,
-    /// Later requests to the replica add no ranges.
+    /// `ranges` was filled from a request to the replica, so the call's later requests add nothing.
     has_ranges: bool,
     /// JSON: the fields that say what an administrative request changes.
     details: Vec<u8>,
@@ -52,7 +55,7 @@ pub(in crate::host) struct Record {
     /// The watch that is being created.
     watch: Option<i64>,
     is_written: bool,
-    /// None unless it is a request of the HTTP API.
+    /// None unless the request uses Quorra's HTTP API (`/kv`, `/services`).
     steps: Option<http_api::Steps>,
 }
 
@@ -119,7 +122,7 @@ impl Record {
         };
         let method = [request.method.token(), b" ", route].concat();
         let mut record = Self::new(Route::V2(cut(&String::from_utf8_lossy(&method)).into()), level);
-        // It may be answered or denied before the replica sees it.
+        // Take the key from the URL, because the request may be answered or denied without the replica.
         if let Some(key) = key {
             let write = if request.method == Method::Delete { "delete" } else { "put" };
             record.add_range(
@@ -234,7 +237,7 @@ impl Record {
         out.push(b'}');
     }
 
-    /// The replica gets the request.
+    /// Notes that the request is being passed to the replica, after which a write may take effect.
     pub(in crate::host) fn on_submit(&mut self, request: &Request) {
         if request.is_write() && !self.is_in_auxiliary_step()
             || matches!(request.asked(), Request::TransferLeadership(_) | Request::FinalizeUpgrade)
@@ -243,11 +246,12 @@ impl Record {
         }
     }
 
-    /// Returns whether the record is complete: a new watch has no response of its own.
+    /// Notes a reply. Returns true if the record must be written now, because no HTTP response will complete
+    /// it. That applies to a new watch or a denied keep-alive on an open stream.
     pub(in crate::host) fn on_reply(&mut self, reply: &Reply) -> bool {
         match &reply.outcome {
             _ if self.is_in_auxiliary_step() => return false,
-            // An open stream has its record, but each denial needs one.
+            // A keep-alive stream is logged once, but each later denial gets a record of its own.
             _ if self.is_written && self.keeps_alive() && is_denial(reply) => {
                 *self =
                     Self { outcome: Outcome::Denied, ..Self::new(self.route.clone(), self.level) };
@@ -273,7 +277,7 @@ impl Record {
             }
             Ok(Response::V2(Ok(event))) => {
                 self.revision = Some(event.index.cast_signed());
-                // A POST names only the directory.
+                // A POST names only the directory, so log the key that it has created instead.
                 let is_post = matches!(&self.route, Route::V2(it) if it.starts_with("POST"));
                 if event.action == v2::Action::Create && is_post {
                     self.ranges.clear();
@@ -309,7 +313,7 @@ impl Record {
         response: Option<&http::Response>,
         replica: &Replica,
     ) -> bool {
-        // Other watches of the stream may respond while a new one waits.
+        // Only the replica's reply decides about a new watch. A response may be for another of the stream.
         if self.is_written || self.watch.is_some() && response.is_some() {
             return false;
         }
@@ -318,7 +322,7 @@ impl Record {
             let mut fields = response.headers.iter();
             let code =
                 fields.find(|(name, _)| *name == "grpc-status").map(|(_, it)| Code::read(it));
-            // The v2 store also answers 403 to a write over a directory.
+            // For a v2 key, 403 is not a denial: the store returns it for a write to a directory.
             let is_of_store = self.is_v2() && self.has_ranges;
             self.outcome = match (self.outcome, code, response.status) {
                 (Outcome::Open, Some(Code::PermissionDenied | Code::Unauthenticated), _)

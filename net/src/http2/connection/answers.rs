@@ -1,6 +1,9 @@
 //! Sends responses as the flow-control windows and the output buffer allow.
 //!
 //! A stream that could not send everything is queued, at most once, to continue later.
+//!
+//! A *pulled* body is requested from its producer one *piece* at a time, when there is room to send it. A
+//! *lazy* body is encoded while it is sent.
 
 use bytes::Bytes;
 
@@ -99,7 +102,8 @@ impl Connection {
         let sent_before = self.sender.output.len();
         let progress = outgoing.advance(id, &mut stream.window, &mut self.sender);
         self.unsent.add(outgoing);
-        // Clients ping while they receive, to estimate the bandwidth-delay product. That is not a strike.
+        // Clients ping while they receive, to estimate the bandwidth-delay product. Those pings must not
+        // count towards `too_many_pings`.
         if self.sender.output.len() > sent_before {
             self.keepalive.on_sent();
             stream.idle_checks = 0;

@@ -1,8 +1,9 @@
 //! Limits the large responses of a connection.
 //!
-//! They are encoded while they are sent, and until then each keeps its records alive, even after a
-//! compaction. A few are sent side by side. The others are *parked*, so that the calls behind them can
-//! begin: most of those turn out to be small.
+//! A large response is encoded while it is sent, and until then keeps its store records in memory, even after
+//! a compaction. Only `SENT_MAX` are sent at a time. Further ones are *parked* in a queue, so that later
+//! requests can still begin: most of those turn out to have small responses. The limits apply separately to
+//! each class of requests, such as writes or lists.
 
 use std::collections::VecDeque;
 
@@ -15,11 +16,11 @@ use crate::http2::sender::Outgoing;
 
 /// At this many large responses, further requests of the class are deferred.
 const LARGE_ANSWERS_MAX: usize = 1_024;
-/// The same for the size of the parked ones.
+/// Further requests of the class are also deferred once its parked responses total this size.
 const PARKED_BYTES_MAX: u64 = 256 << 20;
 /// The assumed size of a response whose size is unknown.
 const UNKNOWN_BYTES: u64 = 2 << 20;
-/// How many are sent side by side. Each of those holds an encoded piece.
+/// How many large responses are sent at a time. Each of them buffers some encoded data.
 pub(super) const SENT_MAX: usize = 64;
 /// A response is canceled if its client has left it no window for a minute.
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
@@ -28,9 +29,9 @@ const IDLE_CHECKS_MAX: u8 = 4;
 /// The large responses of one class.
 #[derive(Debug, Default)]
 pub(super) struct Large {
-    /// Including the parked ones.
+    /// The number of large responses, including the parked ones.
     pub(super) count: usize,
-    /// Each one's stream and size, in order.
+    /// The stream ID and size of each parked response, oldest first.
     pub(super) parked: VecDeque<(u32, u64)>,
     parked_bytes: u64,
 }
@@ -51,7 +52,7 @@ impl Large {
         self.count > SENT_MAX
     }
 
-    /// Returns the parked response that takes its place.
+    /// Removes a response. If it was being sent, returns the parked stream that may start in its place.
     fn remove(&mut self, id: u32) -> Option<u32> {
         self.count -= 1;
         let own = self.parked.iter().position(|(other, _)| *other == id);
@@ -65,7 +66,7 @@ impl Large {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct StallCheck {
     pub(super) at: Instant,
-    /// What the connection had sent at the previous one.
+    /// The total of DATA bytes that the connection had sent when this check was scheduled.
     data_bytes: u64,
 }
 
@@ -87,7 +88,8 @@ impl Connection {
         }
     }
 
-    /// A response that waits for a window leaves the output empty, so the socket's own timer misses it.
+    /// Cancels large responses that have had no flow-control window for too long. They leave the output
+    /// empty, so the socket's write timeout does not catch them.
     pub(super) fn cancel_stalled(&mut self, now: Instant) {
         let Some(check) = self.stall_check.take_if(|check| check.at <= now) else { return };
         let is_stuck = self.sender.window <= 0 && self.sender.data_bytes == check.data_bytes;

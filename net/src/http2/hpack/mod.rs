@@ -95,7 +95,7 @@ impl Decoder {
         Ok(())
     }
 
-    /// As long as this stays the same, the same block means the same fields.
+    /// The version of the dynamic table. While it is unchanged, equal blocks decode to equal fields.
     pub(super) fn generation(&self) -> u64 {
         self.table.generation
     }

@@ -1,8 +1,15 @@
 //! Carries the announcements of module [`arbitration`](crate::arbitration), and finds out how far each
 //! can be trusted.
 //!
-//! A hello ends with its sender's announcement, which earlier versions ignore. Only a caller that has
-//! sent one gets one back, in a control frame before the welcome or the refusal.
+//! A *history* is one line of committed log entries, begun by a bootstrap, a restore or
+//! `--force-new-cluster`. An *announcement* describes its sender's history, so that a split brain can be
+//! resolved. When two histories meet, a stored *verdict* can decide between them. The loser has *yielded*,
+//! and serves no clients. A *standing* is the shorter description that version 0.3.0 already sends. A *proof*
+//! is a message authentication code that shows cluster membership.
+//!
+//! The dialing member (the *caller*) appends its announcement to its hello, where versions before 0.4.0
+//! ignore it. Only a caller that has sent one gets one back, in a control frame before the welcome or the
+//! refusal.
 
 use std::collections::VecDeque;
 
@@ -25,9 +32,10 @@ use crate::peer::control::{self, Fields};
 use crate::peer::frame::{self, Frame, Kind};
 use crate::peer::handshake::{Hello, Lane};
 
-/// A decision between two histories takes up to three handshakes.
+/// How soon a peer of another history is dialed again. It is short, because deciding between two histories
+/// takes up to three handshakes.
 const REDIAL_TIME: Duration = Duration::from_millis(400);
-/// A proof names the direction, so that a response cannot be used for a call.
+/// A proof covers one of these labels, so that a response's proof cannot be replayed in a hello.
 const CALL: &[u8] = b"announcement of a caller";
 const RESPONSE: &[u8] = b"announcement";
 
@@ -52,7 +60,7 @@ pub(super) struct Announcements {
 pub(super) enum Announced {
     /// Nothing, as versions before 0.4.0 do.
     Nothing,
-    /// This member's history, unless one of the two does not know its own yet.
+    /// The same history as this member's, or one of the two members does not know its history yet.
     Same,
     Other,
 }
@@ -70,7 +78,8 @@ impl Links {
         self.announcements.own = content.into();
         self.announcements.has_yielded = has_yielded;
         if self.announcements.history.replace(announcement.profile.id).is_none() {
-            // The hellos on these connections have named no history. It must precede any further message.
+            // These connections were opened before this member knew its history. The peers must learn it
+            // before they get any further message on them.
             self.announce_on(now, &[Lane::Entries, Lane::Bulk]);
         }
     }
@@ -103,7 +112,7 @@ impl Links {
         self.connections.entry(connection).and_modify(|it| it.is_certified = true);
     }
 
-    /// Whether that is this member, or a connected peer.
+    /// Whether `id` is this member or a connected peer.
     pub(crate) fn is_running(&self, id: MemberId) -> bool {
         id == self.me || self.peers.get(&id).is_some_and(|peer| peer.up)
     }
@@ -113,8 +122,8 @@ impl Links {
         self.keys.is_given()
     }
 
-    /// The peer that has just announced itself has removed this member. Version 0.4.0 says so only in its
-    /// refusal.
+    /// Adds to the announcement just received from `by` that its history has removed this member. Version
+    /// 0.4.0 reports that only in its refusal.
     pub(super) fn note_removal(&mut self, by: MemberId) {
         let last = self.announcements.received.back_mut();
         if let Some(encounter) = last.filter(|it| it.route == Route::Address(by)) {
@@ -122,7 +131,8 @@ impl Links {
         }
     }
 
-    /// The latest time since which a quorum of the voters has been heard, if one is connected.
+    /// The latest time at or after which each voter of some quorum was heard from. None if no quorum is
+    /// connected.
     pub(crate) fn quorum_heard(&self, now: Instant) -> Option<Instant> {
         let voters = self.membership.members.values().filter(|it| !it.is_learner);
         let heard = |id: MemberId| {
@@ -264,7 +274,8 @@ impl Links {
         self.peers.get(&id).is_some_and(|peer| !peer.newcomer && peer.claimed_urls.is_empty())
     }
 
-    /// If the member still calls, then its listed address is wrong, and it has not been replaced.
+    /// Classifies a response from the URL of member `id`. `Route::Address` suggests that the responder has
+    /// replaced that member. If the member still dials this one, its listed URL is merely wrong.
     fn route_to(&self, id: MemberId) -> Route {
         let is_absent = self.peers.get(&id).is_some_and(|peer| peer.incoming.is_empty());
         if is_absent && self.is_at_listed_address(id) { Route::Address(id) } else { Route::Link }

@@ -1,4 +1,5 @@
-//! Gives the arbiter access to the links. Each method calls the inherent one of the same name.
+//! Gives the arbiter, which resolves split brains, access to the peer connections. Each method calls the
+//! inherent one of the same name.
 
 use quorra_core::history::HistoryId;
 use quorra_core::identity::MemberId;

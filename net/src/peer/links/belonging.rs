@@ -1,5 +1,8 @@
 //! Peer authentication: a connecting peer must prove that it belongs to the cluster.
 //!
+//! The *caller* is the member that dials. It sends a *hello*, and is accepted with a *welcome*. A *proof* is
+//! a message authentication code that shows cluster membership.
+//!
 //! The members share a cluster key. The first leader generates it, and the log replicates it. Each member
 //! derives a per-member key from it, and authenticates its hellos and handshake responses with that. With
 //! `--peer-secret-file`, the secret replaces the cluster key from the first handshake on.

@@ -1,4 +1,8 @@
 //! The buffers and timeouts of one peer connection.
+//!
+//! The *caller*, or opener, is the member that dials. It sends a *hello*, and is accepted with a *welcome*. A
+//! *proof* is a message authentication code that shows cluster membership. An *incarnation* is the number of
+//! one start of a member.
 
 use bytes::{Bytes, BytesMut};
 use quorra_core::format::Level;
@@ -51,7 +55,7 @@ pub(super) struct Connection {
     /// The caller has shown a valid peer certificate.
     pub(super) is_certified: bool,
     pub(super) announced: Announced,
-    /// The last standing that the peer has sent on this connection.
+    /// The peer's last description of its data on this connection, used to detect a split brain.
     pub(super) standing: Option<Standing>,
     /// The deadline for the caller to authenticate.
     pub(super) shows_by: Option<Instant>,

@@ -1,7 +1,8 @@
 //! Distinguishes a peer whose process has exited from one whose link is only slow.
 //!
-//! When a peer closes the control connection, it is dialed again at once. It has exited if that is refused,
-//! and its own connections have closed too. The latter rules out a restart of a proxy in front of it.
+//! When a peer closes the control connection (the one for heartbeats), it is dialed again at once as a
+//! *probe*. It has exited if the probe is refused and the connections that it had dialed are closed too. The
+//! second condition rules out a mere restart of a proxy in front of the peer.
 
 use quorra_core::identity::MemberId;
 use quorra_core::time::{Duration, Instant};

@@ -1,5 +1,9 @@
 //! The handshake: a caller is accepted, or refused with a reason that both members log. The authentication
 //! rules are in `belonging`.
+//!
+//! The *caller* is the member that dials and sends a *hello*. A *proof* is a message authentication code that
+//! shows cluster membership. An *incarnation* is the number of one start of a member. A *history* is one line
+//! of committed log entries, begun by a bootstrap, a restore or `--force-new-cluster`.
 
 use bytes::Bytes;
 use quorra_core::codec::DecodeError;
@@ -19,7 +23,8 @@ use crate::peer::handshake::{self, Hello, Lane, Rejection, Signed, Welcome};
 const MAY_BE_MISSED: &str = "the member runs a version before 0.3.0, which cannot show whether its \
     data is from before this cluster was bootstrapped, restored or forced. Start it with this \
     version";
-/// Only the caller knows whether it still runs. If it does, it reports the copy and exits.
+/// The log text for a hello from an outdated incarnation. This member cannot know whether that process still
+/// runs. If it does, it reports the duplicate itself and exits.
 const EARLIER_START: &str = "the handshake is from an earlier start of that member. This is harmless \
     if the member has just restarted. Otherwise a second process has its member ID";
 
@@ -158,7 +163,7 @@ impl Links {
                 self.label(id),
                 hello.cluster,
             );
-            // Another history is reported once, when this member calls that peer.
+            // A history mismatch is not logged here, but once when this member dials that peer.
             if !matches!(refusal, Rejection::History(_)) {
                 self.orders.push_back(Order::Complain("refused peers", text));
             }
@@ -238,13 +243,15 @@ impl Links {
         found.open = true;
         found.proven = welcome.has_proof();
         let newest_caller = found.newest_caller;
-        // If a restore missed the peer, the acknowledged position belongs to another history.
+        // If the cluster was restored but this peer was left out, the position in its welcome refers to the
+        // old history's log.
         let may_be_missed = self.may_be_missed(id);
         let Some(peer) = self.peers.get_mut(&id) else { return Ok(()) };
         peer.foreign = None;
         if is_proven {
             peer.seen = peer.seen.max(Some(welcome.value.incarnation));
-            // An incarnation that has dialed since the hello may have replaced the one that responded.
+            // An incarnation that dialed before the hello was sent, and is newer than the responder, runs on
+            // a copy of the peer's data. One that dialed later may be an ordinary restart.
             peer.copies = peer.copies.max(newest_caller);
         }
         if !may_be_missed && (is_proven || (!self.keys.are_known() && !peer.newcomer)) {

@@ -1,12 +1,18 @@
 //! Keeps members of different [histories](quorra_core::history) apart.
 //!
-//! From protocol version 2 on, a hello ends with its sender's standing, which 0.2.0 ignores. The
-//! accepting member compares it with its own, and refuses with its own standing. So each member learns
-//! what the others hold from the addresses that its log names, and never from an unknown caller.
+//! A *history* is one line of committed log entries, begun by a bootstrap, a restore or
+//! `--force-new-cluster`. Its *foundation* is the state that it began with, empty or restored. Its *root*
+//! identifies the cluster key that its first leader generated. A member's *standing* tells its peers which
+//! history its data belongs to, as far as it knows. A restored member *confirms* a history that began without
+//! it once a quorum reports that history, or the operator names it.
 //!
-//! A member without a history can be connected to several. The first entries that it receives choose one,
-//! long before it has applied the cluster key. So all connections are checked again then, and whenever
-//! either side's standing changes.
+//! From protocol version 2 on, a hello ends with its sender's standing, which 0.2.0 ignores. The accepting
+//! member compares it with its own. If they conflict, it sends a refusal with its own standing. So a member
+//! learns of other histories by dialing the addresses in its member list, and never from an unknown caller.
+//!
+//! A member without a history can be connected to peers of several histories. The first entries that it
+//! receives commit it to their sender's history, long before it has applied the cluster key. So all
+//! connections are checked again then, and whenever either side's standing changes.
 
 use std::collections::BTreeMap;
 
@@ -63,7 +69,8 @@ impl Links {
 
     /// Disconnects the peers that a new handshake would refuse.
     pub(super) fn disconnect_foreign(&mut self, now: Instant) {
-        // Restored members that begin a history together receive its key one after the other.
+        // `Unconfirmed` alone is no reason to disconnect: restored members that begin a history together
+        // receive its key at different times.
         let is_foreign = |connection: ConnectionId| match self.conflict(connection) {
             Some(Conflict::Unconfirmed) => {
                 self.has_joined_history()
@@ -95,8 +102,11 @@ impl Links {
         self.standing.is_final()
     }
 
-    /// The protocol version to try with a peer. A history that this version began is still at level 1
-    /// until all members have started. It has no member of 0.1.0 as a rule, so version 2 is tried first.
+    /// The protocol version to try with a peer.
+    ///
+    /// A new cluster stays at format level 1 until all members have started, but a hello of version 1 carries
+    /// no standing. If 0.3.0 or later began the history, a member of 0.1.0 is unlikely, so version 2 is tried
+    /// first.
     pub(super) fn version_for(&self, id: MemberId) -> Level {
         let Some(peer) = self.peers.get(&id) else { return Level::One };
         match self.standing.foundation().is_some() && !peer.has_named_version {
@@ -116,7 +126,8 @@ impl Links {
             let source = self.log_source.filter(|_| !self.has_history())?;
             let conflict = source.conflict(&theirs);
             match source.stage {
-                // Only its foundation is certain: it may have taken any key since.
+                // The log's sender had no cluster key then, and may have applied any since. So only the
+                // foundations can be compared.
                 Stage::Initial { foundation, .. } => {
                     conflict.filter(|_| theirs.foundation().is_some_and(|it| it != foundation))
                 }
@@ -125,9 +136,12 @@ impl Links {
         })
     }
 
-    /// Whether a peer may still hold the history that this one has replaced: it is not listed, or is a
-    /// voter that has not started in this history. A restore may have missed its host. After a
-    /// bootstrap the drawn keys keep it apart, unless a peer secret takes their place.
+    /// Whether a peer may have been left out of a restore or bootstrap, and so may still hold the previous
+    /// history.
+    ///
+    /// That is possible if it is not listed, or is a voter that has not started in this history. After a
+    /// bootstrap it matters only with a peer secret: otherwise the new cluster key already locks such a peer
+    /// out.
     pub(super) fn may_be_missed(&self, id: MemberId) -> bool {
         let has_begun = self.standing.foundation().is_some() && self.standing.is_final();
         let is_new = self.standing.is_restored() || has_begun && self.keys.is_given();
@@ -135,21 +149,24 @@ impl Links {
             (Some(member), _) => is_new && !member.is_learner && member.client_urls.is_empty(),
             // A member that catches up for the first time may not know its leader yet.
             (None, Stage::Member { id: None, .. }) => false,
-            // A forced start has removed only the members that it knew.
+            // `--force-new-cluster` removed only the members that it knew, so an unlisted peer may belong to
+            // the old history.
             (None, Stage::Member { root, id: Some(own) }) if own != root.id() => true,
             (None, _) => is_new,
         }
     }
 
-    /// Whether nothing may be sent to a peer until its own handshake is accepted. A version before 0.3.0
-    /// welcomes any history, and would append its entries. And every peer welcomes a member that has no log yet.
+    /// Whether nothing may be sent to a peer until it has dialed this member and been accepted.
+    ///
+    /// That the peer accepted this member's hello proves too little. A version before 0.3.0 accepts any
+    /// history, and would append its entries. And every version accepts a member that has no log yet.
     pub(super) fn is_unchecked(&self, id: MemberId) -> bool {
         self.peers.get(&id).is_some_and(|peer| peer.incoming.is_empty())
             && (self.may_be_missed(id) || self.log_source.is_some())
     }
 
-    /// A caller that does not say what it holds cannot be told from a host that a restore missed. It
-    /// is asked for the protocol version that says it.
+    /// Rejects a caller that sent no standing and may have been left out of a restore. The rejection demands
+    /// a protocol version whose hello includes the standing.
     pub(super) fn demand_standing(
         &self,
         connection: ConnectionId,
@@ -169,7 +186,8 @@ impl Links {
         // The hello may have been older than this member's present standing.
         let Some(conflict) = self.standing.conflict(&theirs) else { return };
         if let Some(peer) = self.peers.get_mut(&id).filter(|_| conflict == Conflict::Separate) {
-            // These came from another process at this address, or from another history.
+            // The stored position and incarnation came from another process at this address, or from another
+            // history.
             (peer.acknowledged, peer.seen) = (Position::default(), None);
         }
         self.orders.push_back(Order::OtherHistory { peer: id, ours: self.standing, theirs });
@@ -202,8 +220,8 @@ impl Links {
         self.earlier_history
     }
 
-    /// This restored member has run in the history with this root. To accept it would undo the restore,
-    /// and bring back a voter that has forgotten its log.
+    /// Bars the history with this root, in which this member ran before it was restored. Accepting it would
+    /// undo the restore, and bring back a voter that has forgotten its log.
     pub(crate) fn reject_history(&mut self, now: Instant, root: HistoryId) {
         self.earlier_history = Some(root);
         let Stage::Initial { confirmed, .. } = &mut self.standing.stage else { return };

@@ -68,7 +68,8 @@ impl Links {
     /// Records the URLs of an accepted caller, and registers it as a newcomer if it is not listed.
     pub(super) fn take_in(&mut self, now: Instant, hello: &Hello) {
         if self.membership.members.contains_key(&hello.from) {
-            // A member that starts late knows only the first addresses, and its leader may have moved.
+            // A member that starts late knows only the initial peer URLs, and the leader may have moved
+            // since. So it also tries the URLs in the hello.
             let is_late = !self.has_history() && (self.has_confirmed() || self.keys.are_known());
             if let Some(peer) = self.peers.get_mut(&hello.from).filter(|_| is_late) {
                 let others = hello.urls.iter().filter(|url| !peer.urls.contains(url));

@@ -1,4 +1,8 @@
-//! The output of `Links` to the host.
+//! The output of `Links` (a member's peer connections) to the host, which runs the member.
+//!
+//! A *history* is one line of committed log entries, begun by a bootstrap, a restore or
+//! `--force-new-cluster`. A member's *standing* tells its peers which history its data belongs to, as far as
+//! it knows.
 
 use quorra_core::history::Standing;
 use quorra_core::identity::MemberId;
@@ -48,7 +52,7 @@ pub enum Order {
     Vitals(MemberId, Box<Vitals>),
     /// The peer reports that the local member was removed from the cluster.
     Removed(MemberId),
-    /// A peer has seen a later incarnation of this member.
+    /// A peer has seen a later start of this member, so this process is a duplicate and must stop.
     Superseded,
     /// A log line that a remote party can trigger at will, so it is rate-limited. Lines with the same topic
     /// are counted together.

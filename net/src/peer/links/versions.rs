@@ -26,7 +26,7 @@ impl Default for Versions {
 }
 
 impl Versions {
-    /// The level of a version that this member can read a hello in.
+    /// Converts a protocol version to its format level. Fails if this member does not support it.
     pub(super) fn readable(self, version: u32) -> Result<Level, Rejection> {
         let level = Level::of_number(version).filter(|level| *level <= self.supported);
         level.ok_or_else(|| Rejection::Version(self.supported.number().into()))

@@ -1,4 +1,8 @@
-//! Decides when users and roles are listed, and when a snapshot is downloaded for their passwords.
+//! Copies users and roles during a live import from an etcd cluster (the *source*).
+//!
+//! etcd's API lists users and roles, but only a snapshot has their password hashes. This module decides when
+//! to list them and when to download a snapshot. To finish, the import *fences* the source: it raises a
+//! CORRUPT alarm there, so that writes fail.
 
 use std::pin::Pin;
 
@@ -11,7 +15,7 @@ use super::{CallError, Connection, Environment, Source, Stop};
 
 /// The least time between two downloads.
 const DOWNLOAD_PAUSE: Duration = Duration::from_secs(10);
-/// The same for etcd 3.4, where a changed password cannot be noticed.
+/// The least time between two downloads from etcd 3.4, which gives no sign that a password has changed.
 const BLIND_DOWNLOAD_PAUSE: Duration = Duration::from_secs(30);
 /// The pause after a download is also at least this many times as long as the download.
 const PAUSE_FACTOR: u32 = 20;
@@ -28,8 +32,8 @@ pub(super) struct Access<'a, E: Environment> {
     listed: Option<((bool, Option<u64>), Instant)>,
     /// The running download and its start time.
     download: Option<(Download<'a>, Instant)>,
-    /// The earliest time for the next download. It outlives a session, so that failures do not raise the
-    /// rate.
+    /// The earliest time for the next download. It is kept across reconnections, so that failures do not
+    /// cause more downloads.
     download_due: &'a mut Instant,
 }
 
@@ -70,7 +74,8 @@ impl<'a, E: Environment> Access<'a, E> {
         let (is_enabled, revision) = self.source.auth_status().await?;
         let mut users = downloaded.unwrap_or_else(|| self.users.clone());
         let status = (is_enabled || Bug::MissedAuthEnable.is_planted(), revision);
-        // A snapshot is older than the last listing, and must not bring back a deleted user.
+        // List the users again after a download too: the snapshot may contain one that has been deleted
+        // since.
         if revision.is_none() || listed.is_none_or(|(known, _)| known != status) {
             users = self.listed_on(&users, is_enabled).await?;
             self.listed = Some((status, env.now()));

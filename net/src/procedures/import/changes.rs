@@ -1,5 +1,7 @@
-//! The watch on all keys of the source. It is read while a snapshot loads too, so that a compaction
-//! in that time does not start the import again.
+//! A live import's watch on all keys of the *source*, the etcd cluster that is being copied.
+//!
+//! Its events are received even while a snapshot loads. Otherwise a compaction of the source in that time
+//! would force the import to start again.
 
 use std::collections::VecDeque;
 
@@ -20,7 +22,7 @@ pub(super) struct Changes<'a, E: Environment> {
     pub(super) source_revision: i64,
     source: &'a Source<'a, E>,
     events: <E::Connection as Connection>::Events,
-    /// Whole revisions.
+    /// The changes that were received but not returned yet. They always form complete revisions.
     pending: VecDeque<Pair>,
     /// The changes of a fragmented response, until its last fragment has arrived.
     fragments: Vec<Pair>,

@@ -1,4 +1,5 @@
-//! Compares the copy with the source at one revision.
+//! During a live import, compares this cluster's data (the *copy*) with the etcd cluster that it comes from
+//! (the *source*), at one revision.
 //!
 //! Equal hashes settle that. But etcd's HashKV also counts records that no client can read: the one that
 //! `--bump-revision` leaves, and compacted versions while no key is alive. So if the hashes differ, all
@@ -15,7 +16,8 @@ use super::link::Link;
 use super::source::{LOWEST_KEY, pair_of};
 use super::{Environment, Member, Source, Stop};
 
-/// The time from the start of a session to its first comparison, and between the later ones.
+/// The time from when the import starts or resumes following the source to the first comparison. `PAUSE`
+/// separates the later ones.
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_secs(600);
 /// Pages grow from the first size to the second, as long as they stay below [`PAGE_BYTES`].
@@ -38,7 +40,8 @@ impl Fingerprint {
         Ok(Self { history, keys: link.inspect().await?.keys_hash })
     }
 
-    /// Fails if the source differs. It may go on changing, and nothing is decided if it compacts meanwhile.
+    /// Fails if the source differs at this revision. The source may accept writes meanwhile. If it has
+    /// compacted further than the copy, the hashes are not comparable and the check passes.
     pub(super) async fn check<E: Environment>(self, source: &Source<'_, E>) -> Result<(), Stop> {
         let Hashed { hash, revision, compact_revision } = self.history;
         match source.hash_at(revision).await? {
@@ -80,7 +83,8 @@ impl Fingerprint {
 
 type Check<'a> = Pin<Box<dyn Future<Output = Result<(), Stop>> + 'a>>;
 
-/// Compares regularly while the import follows. Copying goes on while the source hashes.
+/// Compares periodically while the import follows the source's changes. Copying continues while the source
+/// computes its hash.
 pub(super) struct Comparisons<'a, E: Environment> {
     source: &'a Source<'a, E>,
     due: Instant,
@@ -106,7 +110,7 @@ impl<'a, E: Environment> Comparisons<'a, E> {
         (self.running, self.due) = (None, env.now() + PAUSE);
         match outcome {
             Err(Stop::Outdated(difference)) => return Ok(Some(difference)),
-            // `finish` compares again before it fences.
+            // Only log the failure: `finish` compares again before it makes the source read-only.
             Err(stop) => env.log(true, &stop.into_reason()),
             Ok(()) => {}
         }

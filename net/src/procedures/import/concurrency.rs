@@ -23,7 +23,7 @@ pub(super) fn race<T>(
     })
 }
 
-/// None if it takes longer. With a limit of zero, it is polled once.
+/// The future's result, or None if it takes longer than `limit`. With a limit of zero, it is polled once.
 pub(super) fn within<T>(
     env: &impl Environment,
     limit: Duration,

@@ -1,13 +1,15 @@
 //! Compares `--import-from` with the client URLs that the source's members advertise.
 //!
-//! A load balancer that checks `/health` drops a fenced etcd, and so cuts the import off. And only the
-//! members' own addresses can show that the source has stopped.
+//! The *source* is the etcd cluster that is being imported, and the *copy* is its data in this cluster. To
+//! finish, the import *fences* the source: it raises a CORRUPT alarm there, so that writes fail. A load
+//! balancer that checks `/health` then drops the source, and so cuts the import off. Also, only the members'
+//! own addresses can show that the source has stopped.
 
 use std::net::IpAddr;
 
 use super::{Environment, Source, Stop};
 
-/// See the module.
+/// The URLs in `--import-from`, and the client URLs of each member of the source.
 pub(super) struct Endpoints {
     given: Vec<String>,
     members: Vec<Vec<String>>,
@@ -47,7 +49,8 @@ impl Endpoints {
         !self.members.is_empty() && self.members.iter().all(|urls| self.is_given(urls))
     }
 
-    /// The members' URLs. Empty if some endpoint is one of them.
+    /// The members' client URLs if `--import-from` names none of them, which suggests a load balancer.
+    /// Otherwise empty.
     pub(super) fn behind_balancer(&self) -> Vec<String> {
         let urls = self.members.concat();
         if self.is_given(&urls) { Vec::new() } else { urls }

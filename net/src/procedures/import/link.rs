@@ -1,5 +1,7 @@
-//! The import driver's link to its member. The member sends a report, the driver responds with an action, and
-//! a new report follows.
+//! The link between a live import's driver, which reads from the source etcd, and the leader that it runs on.
+//!
+//! The member sends a *job* with a *report* of the import's state. The driver answers with an action, such as
+//! proposing a *step* of the import to the Raft log, and the next job follows.
 
 use quorra_core::plant::Bug;
 use quorra_core::replica::{ImportInspection, ImportNext, ImportReport, JobId};
@@ -9,7 +11,8 @@ use quorra_core::time::Duration;
 use super::concurrency::within;
 use super::{Environment, Member, Stop};
 
-/// A member that has lost its leadership sends no report. A step may also wait long, for a checkpoint.
+/// How long to wait for the next report, which never comes if the member has lost its leadership. It is long
+/// because a step may have to wait until a Raft snapshot is written.
 const PATIENCE: Duration = Duration::from_secs(600);
 
 pub(super) struct Link<'a, E, M> {
@@ -18,7 +21,8 @@ pub(super) struct Link<'a, E, M> {
     /// The job that has not been answered yet.
     job: Option<JobId>,
     report: Option<Box<ImportReport>>,
-    /// Whether `--import-from` was last seen to name every member of the source. It outlives a session.
+    /// Whether `--import-from` was last seen to name every member of the source. It is kept across
+    /// reconnections.
     pub(super) names_all_members: bool,
 }
 
@@ -51,8 +55,8 @@ impl<'a, E: Environment, M: Member> Link<'a, E, M> {
         self.report().progress.phase
     }
 
-    /// Answers, and waits for the next report of the same term. An abort interrupts the caller, because
-    /// its next steps would never be applied.
+    /// Answers the current job, and waits for the next report. Fails with `Interrupted` if the term changes
+    /// or the import is aborted, because the caller's next steps would never be applied.
     pub(super) async fn exchange(&mut self, next: ImportNext) -> Result<(), Stop> {
         let (term, job) = (self.report().term, self.job.take().ok_or(Stop::Interrupted)?);
         let before = self.phase();
@@ -112,7 +116,8 @@ impl<'a, E: Environment, M: Member> Link<'a, E, M> {
         self.observed(&seen).await
     }
 
-    /// Records the result of a check, unless the import has no replicated state for it.
+    /// Replicates what was observed at the source. Does nothing for an import that version 0.2.0 began, which
+    /// has no state for that.
     pub(super) async fn observed(&mut self, seen: &Observation) -> Result<(), Stop> {
         while self.report().watch.as_ref().is_some_and(|watch| watch.observed != *seen) {
             self.exchange(ImportNext::Observed(Box::new(seen.clone()))).await?;

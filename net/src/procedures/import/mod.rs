@@ -1,5 +1,9 @@
 //! The leader's driver of a live import: it reads from the source, fences it, and watches it afterwards.
 //!
+//! The *source* is the etcd cluster that is being imported, and the *copy* is its data in this cluster. To
+//! finish, the import *fences* the source: it raises a CORRUPT alarm there, so that writes fail. A *session*
+//! is the driver's work over one connection to the source.
+//!
 //! The phases and their guarantees are in [`quorra_core::store::live_import`]. The driver works only
 //! while its member leads, and keeps nothing that a new leader would need.
 //!
@@ -72,7 +76,8 @@ pub trait Environment {
     fn endpoints(&self) -> Vec<String>;
     /// Logs in at the endpoint with this index, within [`TIMEOUT`].
     fn connect(&self, index: usize) -> impl Future<Output = Result<Self::Connection, CallError>>;
-    /// Keeps this checkpoint of the member, which holds the copy at a revision. Returns where it is.
+    /// Preserves this Raft snapshot file of the member, which holds the copy at `revision`. Returns its
+    /// location.
     fn keep_copy(&self, checkpoint: disk::File, revision: i64) -> Result<String, String>;
     /// Deletes a kept copy, or logs why it cannot.
     fn discard_copy(&self, revision: i64);
@@ -122,13 +127,13 @@ pub trait Connection {
 
 /// The responses of a watch. They are received and buffered while nobody waits for them.
 pub trait Events {
-    /// The next response, or why the watch has ended. None is lost if the future is dropped.
+    /// The next response, or why the watch has ended. Dropping the future loses no response.
     fn next(&mut self) -> impl Future<Output = Result<WatchResponse, String>>;
 }
 
 /// The member whose [`Job::Import`](quorra_core::replica::Job::Import)s are performed.
 pub trait Member {
-    /// The next job. None if the member has stopped. None is lost if the future is dropped.
+    /// The next job, or None if the member has stopped. Dropping the future loses no job.
     fn next_job(&mut self) -> impl Future<Output = Option<(JobId, Box<ImportReport>)>>;
     /// Delivers the result of a job.
     fn answer(&mut self, job: JobId, next: ImportNext);

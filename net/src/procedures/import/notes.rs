@@ -1,8 +1,9 @@
-//! What the leader has learned about the source when it loaded a snapshot.
+//! What the leader learned about the source of a live import (the etcd cluster being copied) when it loaded
+//! the source's snapshot.
 //!
-//! The notes are replicated, so that every later leader has them. They are stored in
-//! [`Origin::warning`], because a new field would need a new format level. Versions up to 0.3.0 store
-//! only the data that is left behind there, and show the field as it is.
+//! These notes are replicated, so that every later leader has them. They are encoded in [`Origin::warning`],
+//! because a new field would change the replicated format. Versions up to 0.3.0 use that field only for a
+//! warning about data that is not imported, and show it to the operator as it is.
 
 use quorra_core::store::live_import::Origin;
 
@@ -28,7 +29,7 @@ impl SourceNotes {
         self.member_urls.iter().fold(self.left_behind.clone(), |text, url| text + MEMBER_URL + url)
     }
 
-    /// None if some endpoint is a member's own address.
+    /// A warning that `--import-from` seems to name a load balancer. None if it names a member's own URL.
     pub(crate) fn balancer_warning(&self) -> Option<String> {
         (!self.member_urls.is_empty()).then(|| {
             format!(

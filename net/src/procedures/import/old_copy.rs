@@ -1,7 +1,11 @@
-//! Keeps a complete copy as a file while a new snapshot replaces it, because the source may be lost meanwhile.
+//! Keeps a live import's outdated copy as a file while a new snapshot replaces it, because the source may be
+//! lost meanwhile.
 //!
-//! The file stays afterwards unless the source has proved that it has all of the copy's writes. A source that
-//! was compacted beyond the copy unseen may have been restored from an older backup, and have grown since.
+//! The *source* is the etcd cluster that is being imported, and the *copy* is its data in this cluster.
+//!
+//! The file stays afterwards unless the source is proven to have all of the copy's writes. If the source was
+//! compacted past the copy's revision while the import was disconnected, there is no such proof: it may have
+//! been restored from an older backup, and have grown since.
 
 use quorra_core::plant::Bug;
 use quorra_core::replica::{ImportNext, ImportReport};
@@ -10,7 +14,7 @@ use quorra_core::time::Duration;
 use super::link::Link;
 use super::{Environment, Member, Stop};
 
-/// How often the member is asked whether its checkpoint is written.
+/// How often the member is asked whether it has written the copy to disk as a checkpoint (a Raft snapshot).
 const POLL: Duration = Duration::from_millis(100);
 
 /// Returns the revision of the copy that was kept. None if there is no complete one.
@@ -51,7 +55,7 @@ pub(super) fn newest_revision(report: &ImportReport) -> i64 {
     report.revision.max(report.watch.as_ref().map_or(0, |watch| watch.replaced_revision))
 }
 
-/// What to do about a source that does not continue the copy.
+/// Advice for the operator if the source's data is not a continuation of the copy.
 pub(super) fn advice(report: &ImportReport) -> String {
     let way = match report.watch.as_ref().is_some_and(|watch| watch.is_partial) {
         true => "Bring back the source's data",

@@ -1,5 +1,11 @@
 //! Takes an import through its phases. A session lasts until something fails or the leader changes.
 //! The next one continues from the replicated state.
+//!
+//! The *source* is the etcd cluster that is being imported, and the *copy* is its data in this cluster. The
+//! import loads a snapshot, and then follows the source's changes. To finish, the import *fences* the source:
+//! it raises a CORRUPT alarm there, so that writes fail. The *switch* then makes this cluster writable. If
+//! that attempt fails, the source is *released*: the alarm is disarmed. A *step* is a command of the import
+//! in this cluster's Raft log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -50,7 +56,8 @@ pub(super) async fn run<E: Environment, M: Member>(
     if link.report().progress.problem != reason {
         env.log(true, &format!("the import has failed, and is retried: {reason}"));
     }
-    // Authentication was enabled, or the password was changed. Others may have lost their access too.
+    // The source has enabled authentication or changed the import's password. Other users may have lost their
+    // access too, so the copied permissions can no longer be trusted.
     if is_denied {
         link.record(|seen| seen.are_users_unknown = true).await?;
     }
@@ -107,7 +114,8 @@ async fn attempt<E: Environment, M: Member>(
     }
 }
 
-/// The request of a failed attempt can reach the source after its release. This never returns.
+/// Keeps disarming the fences of failed attempts to finish, because a delayed fence request can reach the
+/// source after its release. Never returns.
 async fn release_late_fences<E: Environment>(
     source: &Source<'_, E>,
     fences: Fences,
@@ -150,7 +158,8 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         let mut changes = match self.link.phase() {
             Phase::Loading => self.load().await?,
             Phase::Following | Phase::Finishing => {
-                // The watch ends if the source is replaced, so what it delivers is from the checked one.
+                // Open the watch before the check. It ends if another cluster replaces the source, so all its
+                // events come from the cluster that was checked.
                 let changes = Changes::open(self.source, self.link.report().revision + 1).await?;
                 self.check_history().await?;
                 changes
@@ -177,7 +186,8 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         let (sample, seen) = (self.link.inspect().await?.sample, self.link.seen());
         let (revision, copied) =
             (self.source.header().await?.revision, self.link.report().revision);
-        // This is remembered, because a replacement's revision and Raft index grow.
+        // Record this, because a wiped or restored source would pass the check once its revision and Raft
+        // index have grown.
         if revision < old_copy::newest_revision(self.link.report()) {
             self.link.record(|seen| seen.is_replaced = true).await?;
             return Err(gone_back(revision, self.link.report()));
@@ -186,7 +196,8 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
             || seen.rules_out(revision, self.source.read_status().await?.raft_index);
         let (lineage, is_exact) = self.source.lineage(copied, &sample).await?;
         self.is_proven |= is_exact || sample.is_empty();
-        // An older backup also has the old keys. Only the newest changes show that it lacks nothing.
+        // A source that was restored from an older backup has the old keys too. Only a comparison at the
+        // copy's exact revision shows that it lacks nothing.
         let has_all = is_exact && !sample.is_empty() && self.link.phase() != Phase::Loading;
         let is_replaced = lineage == Lineage::Different || is_replaced && !has_all;
         self.link.record(|seen| seen.is_replaced = is_replaced).await?;
@@ -200,7 +211,8 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         Err(Stop::Failed(format!("the source {finding} revision {copied}. {advice}")))
     }
 
-    /// Records how long the source's log is, by which a restored source is recognized.
+    /// Records the source's Raft index and revision. A restore begins a new Raft log, so they reveal a later
+    /// restore of the source.
     async fn record_position(&mut self) -> Result<(), Stop> {
         let position =
             (self.source.read_status().await?.raft_index, self.source.header().await?.revision);
@@ -211,7 +223,8 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
     async fn load(&mut self) -> Result<Changes<'a, E>, Stop> {
         let (source, connection) = (self.source, self.source.connection());
         self.check_history().await?;
-        // In the phase `Loading`, a complete copy is one whose hash differed from the source's.
+        // The old copy may be discarded only if the source continues it. In the phase `Loading` that is not
+        // so: a complete copy gets there only because its hash differed from the source's.
         let differs = std::mem::take(&mut self.differs);
         let is_continued = self.is_proven && !differs && self.link.phase() == Phase::Following;
         let kept = old_copy::keep(self.env, self.link, is_continued).await?;
@@ -282,7 +295,8 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         }
     }
 
-    /// A revision is one entry, and a deletion of very many keys may not fit.
+    /// Proposes a step, or fails if it is too large. A revision must fit in one log entry, and a deletion of
+    /// very many keys may not.
     async fn propose(&mut self, step: Step) -> Result<(), Stop> {
         if let Step::Changes(pairs, _) = &step
             && let Some(last) = pairs.last()
@@ -319,7 +333,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         self.propose(step).await.map(|()| true)
     }
 
-    /// Copies everything that the source has acknowledged until now, and its last compaction. Fails if the
+    /// Copies everything that the source has acknowledged until now. Fails if the
     /// source has been replaced since the session began.
     async fn catch_up(&mut self, changes: &mut Changes<'_, E>) -> Result<(), Stop> {
         let revision = self.source.header().await?.revision;
@@ -381,11 +395,11 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         if ttls.is_empty() {
             return Ok(());
         }
-        // A revoked lease is asked for again, because its ID may be granted anew.
+        // Do not cache a revoked lease, because the source may grant its ID again.
         self.leases.extend(ttls.iter().filter(|(_, ttl)| *ttl != REVOKED_TTL).copied());
         let step = match self.link.report().watch {
             Some(_) => Step::Grant(ttls),
-            // Format level 2 can only replace all leases.
+            // An import in the format of version 0.2.0 has no `Grant` step, and can only replace all leases.
             None => Step::Leases(self.leases.clone().into_iter().chain(ttls).collect()),
         };
         self.link.step(step).await
@@ -417,7 +431,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         (watch.reads_wanted > watch.reads_served).then_some(watch.reads_wanted)
     }
 
-    /// Returns when the operator has asked to finish.
+    /// Keeps copying the source's changes until the operator asks to finish.
     async fn follow(&mut self, changes: &mut Changes<'_, E>) -> Result<(), Stop> {
         let (mut check_due, mut leases_due) = (self.env.now(), self.env.now());
         let (mut checked_revision, mut is_fenced) = (self.link.report().revision, false);
@@ -433,14 +447,16 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
                 let users = self.access.follow().await?;
                 self.copy_users(users, changes).await?;
                 self.link.record(|seen| seen.are_users_unknown = false).await?;
-                // Listing alarms costs the source a log entry, and a source that changes is not fenced.
+                // Look for another import's fence only if the source is idle. Listing alarms costs it a log
+                // entry, and a source that accepts writes is not fenced.
                 let revision = self.link.report().revision;
                 let is_idle = std::mem::replace(&mut checked_revision, revision) == revision;
                 is_fenced =
                     is_idle && self.source.alarms(self.link.report().fences()).await?.has_other;
                 check_due = self.env.now() + INTERVAL;
             }
-            // Any step would clear the problem for a moment.
+            // Skip this while fenced, because any step would briefly clear the reported `OTHER_FENCE`
+            // problem.
             if self.env.now() >= leases_due && !is_fenced {
                 self.copy_leases().await?;
                 self.record_position().await?;
@@ -462,13 +478,13 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
     }
 
     async fn finish(&mut self, changes: &mut Changes<'_, E>) -> Result<(), Stop> {
-        // A difference that is found now costs the source's clients nothing.
+        // Compare before fencing: a difference that is found now causes no downtime for the source's clients.
         self.copy_compaction(changes).await?;
         Fingerprint::of(self.link).await?.check(self.source).await?;
         self.link.names_all_members = Endpoints::of(self.source).await?.name_all_members();
         let users = self.access.complete(false).await?;
         self.copy_users(users, changes).await?;
-        // An ID may have been granted again with another TTL.
+        // Read all TTLs again, because a lease ID may have been reused with another TTL.
         self.leases.clear();
         self.copy_leases().await?;
         self.record_position().await?;
@@ -501,7 +517,8 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         self.link.step(Step::Switch { pause_millis }).await
     }
 
-    /// This follows the fence, so that two imports that finish at once cannot both pass.
+    /// Checks that the fence holds, and that the source has no foreign CORRUPT alarm. This runs after
+    /// fencing, so that two imports that finish at once cannot both pass.
     async fn check_fence(&self, fences: Fences, revision: i64) -> Result<(), Stop> {
         let (source, fence) = (self.source, fences.current());
         let (alarms, rejects) = both(source.alarms(fences), source.rejects_writes(fence)).await?;

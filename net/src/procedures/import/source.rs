@@ -1,4 +1,7 @@
-//! The requests that an import sends to the source.
+//! The requests that a live import sends to the *source*, the etcd cluster that it copies.
+//!
+//! To finish, the import *fences* the source: it raises a CORRUPT alarm there, so that writes fail. Each
+//! attempt to finish raises the alarm under a made-up member ID of its own, which identifies that fence.
 
 use bytes::Bytes;
 use prost::Message;
@@ -73,7 +76,7 @@ impl CallError {
     }
 }
 
-/// The member IDs of the source's CORRUPT alarms.
+/// The source's CORRUPT alarms: the member IDs of this import's fences, and whether there is any other.
 pub(super) struct Alarms {
     pub(super) own: Vec<u64>,
     pub(super) has_other: bool,
@@ -83,7 +86,7 @@ pub(super) struct Alarms {
 pub struct Source<'a, E: Environment> {
     env: &'a E,
     connection: E::Connection,
-    /// Zero if any cluster will do.
+    /// The expected cluster ID, or zero if any cluster will do.
     cluster: u64,
     /// The timeout of one request.
     limit: Duration,
@@ -132,8 +135,10 @@ impl<'a, E: Environment> Source<'a, E> {
         Err(failure)
     }
 
-    /// Logs in at a URL that the source has advertised, if `--import-from` names none of those. Such a
-    /// URL may lead to another cluster from here, so the member must have the current fence.
+    /// Bypasses a load balancer in `--import-from` by logging in at a URL that a source member advertises.
+    ///
+    /// From this host such a URL may lead to another cluster, so it is used only if it lists the current
+    /// fence.
     pub(super) async fn open_fenced_member(env: &'a E, report: &ImportReport) -> Option<Self> {
         let (origin, fences) = (&report.progress.origin, report.fences());
         let urls = SourceNotes::of(origin).member_urls;
@@ -218,8 +223,10 @@ impl<'a, E: Environment> Source<'a, E> {
         }
     }
 
-    /// Whether the source continues the history that had this sample at this revision, and whether it
-    /// could be compared at that very revision.
+    /// Checks whether the source still continues the imported data, using `sample`: some keys as they were at
+    /// `revision`.
+    ///
+    /// The flag is false if the source has compacted that revision, so that its current keys were compared.
     pub(super) async fn lineage(
         &self,
         revision: i64,
@@ -272,7 +279,7 @@ impl<'a, E: Environment> Source<'a, E> {
         self.call("read the source's status", "Maintenance/Status", &StatusRequest {}).await
     }
 
-    /// Whether authentication is enabled, and the auth revision. etcd 3.4 does not report that.
+    /// Whether authentication is enabled, and the auth revision, which is None for etcd 3.4.
     pub(super) async fn auth_status(&self) -> Result<(bool, Option<u64>), Stop> {
         let doing = "read whether the source has authentication enabled";
         match self.ask("Auth/AuthStatus", &AuthStatusRequest {}).await {
@@ -282,7 +289,8 @@ impl<'a, E: Environment> Source<'a, E> {
             Err(error) if error.code == Some(Code::Unimplemented) => {}
             Err(error) => return Err(error.describe(doing)),
         }
-        // No user has an empty name, so no password is hashed.
+        // etcd 3.4 has no `AuthStatus`, so try a login and read the error. No user has an empty name, so this
+        // costs the source no password hash.
         let nobody = AuthenticateRequest::default();
         match self.ask::<AuthenticateResponse>("Auth/Authenticate", &nobody).await {
             Err(error) if error.says("authentication is not enabled") => Ok((false, None)),
@@ -365,7 +373,7 @@ impl<'a, E: Environment> Source<'a, E> {
         self.call(doing, "Maintenance/Alarm", &request).await
     }
 
-    /// etcd 3.4 leaves the header of an alarm response empty.
+    /// Checks the cluster ID of an alarm response, if it has one. etcd 3.4 leaves the header empty.
     fn check_alarm_header(&self, header: Option<ResponseHeader>) -> Result<(), Stop> {
         match header.filter(|header| header.cluster_id != 0) {
             None => Ok(()),
@@ -377,7 +385,7 @@ impl<'a, E: Environment> Source<'a, E> {
     pub(super) async fn fence(&self, member_id: u64) -> Result<(), Stop> {
         let response = self.alarm("fence the source", AlarmAction::ACTIVATE, member_id).await?;
         let checked = self.check_alarm_header(response.header);
-        // Another cluster has taken the address since it was checked.
+        // Another cluster has taken over the address and was fenced by mistake, so undo that.
         if checked.is_err() {
             self.alarm("release the source", AlarmAction::DEACTIVATE, member_id).await?;
         }
@@ -399,7 +407,7 @@ impl<'a, E: Environment> Source<'a, E> {
         Ok(Alarms { own, has_other: !other.is_empty() })
     }
 
-    /// Removes those of these fences that are raised. Their attempts must be over.
+    /// Disarms each of `fences` that is raised. No attempt to finish may still rely on one of them.
     pub(super) async fn release_all(&self, fences: Fences) -> Result<(), Stop> {
         for fence in self.alarms(fences).await?.own {
             self.release(fence).await?;
@@ -408,7 +416,8 @@ impl<'a, E: Environment> Source<'a, E> {
         Ok(())
     }
 
-    /// Whether writes fail, which a listed alarm does not prove. It revokes a lease that does not exist.
+    /// Whether the source rejects writes, which a listed alarm does not prove. The test is a harmless write:
+    /// revoking a lease that does not exist.
     pub(super) async fn rejects_writes(&self, fence: u64) -> Result<bool, Stop> {
         let request = LeaseRevokeRequest { id: fence.cast_signed() };
         match self.ask::<LeaseRevokeResponse>("Lease/LeaseRevoke", &request).await {

@@ -1,4 +1,8 @@
-//! Checks the source after the import is over, until the operator ends that.
+//! Keeps checking the source after a live import is over, until the operator ends this *watch*.
+//!
+//! The *source* is the etcd cluster that was copied. To finish, the import *fences* the source: it raises a
+//! CORRUPT alarm there, so that writes fail. A write has *slipped* if the source accepted it after this
+//! cluster took over, so that this cluster lacks it.
 //!
 //! After `finish` it raises the fence again if it was disarmed, records the writes that slipped through,
 //! and reads how long imported leases have left. After `abort` it removes a fence that arrives late.
@@ -50,7 +54,7 @@ pub(super) async fn run<E: Environment, M: Member>(
         match watch.check(&mut connected).await {
             Ok(()) => watch.seen.unverified.clear(),
             Err(Stop::Interrupted) => return Err(Stop::Interrupted),
-            // Another endpoint may answer.
+            // Reconnect at once, because another endpoint may answer.
             Err(_) if was_connected => continue,
             Err(Stop::Failed(reason) | Stop::Outdated(reason) | Stop::Denied(reason)) => {
                 if watch.seen.unverified.is_empty() {
@@ -91,7 +95,8 @@ impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
         } else {
             self.keep_fence(&source).await?;
             let left = self.read_leases(&source).await?;
-            // A cluster that has replaced the source meanwhile would know none of the leases.
+            // Check the revision before using the TTLs: a cluster that has replaced the source would report
+            // all leases as gone.
             let revision = source.header().await?.revision;
             if revision < self.state.switch_revision {
                 return Err(replaced(&source));
@@ -112,7 +117,8 @@ impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
     }
 
     async fn connect(&self) -> Result<Source<'a, E>, Stop> {
-        // A new leader cannot list the members of a stopped source, and relies on the previous one.
+        // Refused connections prove that the source has stopped only if `--import-from` names all its
+        // members. A new leader cannot list them any more, so it relies on the previous leader's finding.
         let names_all = self.link.names_all_members || self.seen.is_source_stopped();
         if names_all && within(self.env, BUDGET, self.env.refuses_connections()).await == Some(true)
         {
@@ -127,16 +133,17 @@ impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
         if alarms.own.is_empty() {
             self.recognize(source).await?;
         }
-        // Only the source has an alarm with this import's random ID.
+        // This is the real source: it was just recognized, or has an alarm with this import's random ID.
         (self.seen.is_replaced, self.seen.has_other_fence) = (false, alarms.has_other);
         if Bug::TrustedFence.is_planted()
             || !alarms.own.is_empty() && source.rejects_writes(fences.current()).await?
         {
             return Ok(());
         }
-        // The operator may have ended the watch in order to disarm the fence. Then no report follows.
+        // The operator may have ended the watch in order to disarm the fence. Then this exchange does not
+        // succeed, and the fence is not raised again.
         self.link.exchange(ImportNext::Report).await?;
-        // etcd 3.4 begins to reject writes only when its first CORRUPT alarm is raised.
+        // Disarm first, because etcd 3.4 begins to reject writes only when its first CORRUPT alarm is raised.
         for fence in alarms.own {
             source.release(fence).await?;
         }
@@ -154,11 +161,13 @@ impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
         Ok(())
     }
 
-    /// Fails unless the cluster that has no fence is the source.
+    /// Fails unless the responding cluster, which lacks the fence, is the source and not a wiped or restored
+    /// replacement.
     async fn recognize(&mut self, source: &Source<'_, E>) -> Result<(), Stop> {
         let SourceWatch { switch_revision, ref sample, .. } = self.state;
         let revision = source.identify(self.link.report()).await?.revision;
-        // This is final, because a replacement's revision and Raft index grow.
+        // The flag is sticky, because a replacement would pass this check once its revision and Raft index
+        // have grown.
         self.seen.is_replaced |= revision < switch_revision
             || self.seen.rules_out(revision, source.read_status().await?.raft_index);
         if !self.seen.is_replaced {
@@ -171,7 +180,8 @@ impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
         Err(replaced(source))
     }
 
-    /// The seconds that the leases of the report have left, for as many as there is time.
+    /// Reads the remaining TTLs of imported leases at the source, for as many as `BUDGET` allows, and notes
+    /// which ones clients still renew there.
     async fn read_leases(&mut self, source: &Source<'_, E>) -> Result<Vec<(LeaseId, i64)>, Stop> {
         let (mut left, until) = (Vec::new(), self.env.now() + BUDGET);
         for batch in self.link.report().leases.chunks(AT_ONCE) {
@@ -205,7 +215,8 @@ impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
         revision: i64,
     ) -> Result<(), Stop> {
         if self.lacks_keys(revision) {
-            // The next check tries again. The writes are reported meanwhile.
+            // On failure, the next check reads the keys again. The number of slipped revisions is reported
+            // anyway.
             let _unread = self.read_slipped_keys(source, revision).await;
         }
         if revision - self.state.switch_revision > self.seen.slipped_revisions {
@@ -235,7 +246,8 @@ impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
                     self.listed = pairs.last().map_or(self.listed, |pair| pair.mod_revision);
                     pairs.into_iter().map(|pair| pair.key).collect()
                 }
-                // Compacted deletions leave no trace. The range is costly, so it is tried only once.
+                // The events were compacted, so list the keys that were put instead, which misses deletions.
+                // That range request is costly, so it is tried only once.
                 Err(Stop::Outdated(_)) => {
                     source.keys_put_after(std::mem::replace(&mut self.listed, revision)).await?
                 }

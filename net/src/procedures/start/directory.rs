@@ -1,4 +1,5 @@
-//! What a start needs from its driver: a data directory, and a process.
+//! The interfaces through which a member's startup uses its data directory and its process. The server and
+//! the simulator each implement them.
 
 use std::fmt;
 
@@ -16,7 +17,7 @@ use crate::procedures::{Environment, Level, Newcomer, Running};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum RecordFile {
-    /// See [`Record`](crate::arbitration::Record).
+    /// The stored decisions about split brains: see [`Record`](crate::arbitration::Record).
     History,
     /// It exists if the cluster has removed this member.
     Removed,
@@ -72,14 +73,15 @@ pub trait Directory {
     /// Its small files. A running member writes them too.
     fn records(&self) -> impl RecordFiles<Error = Self::Error>;
 
-    /// The WAL segments, the checkpoints, `origin` and `mark`, after syncing each of them.
+    /// Syncs and lists the WAL segments, the checkpoints (Raft snapshots), and the files `origin` (the IDs
+    /// and initial members) and `mark` (the durable end of the WAL).
     fn list(&mut self) -> Result<Vec<Found>, Self::Error>;
 
     /// Reads part of a listed file. None if it cannot be read.
     fn read(&self, wanted: DiskRead) -> Option<Bytes>;
 
-    /// Moves the member to a data directory of its own in one atomic step, and leaves this one empty.
-    /// Returns its new path, as one word of a shell command.
+    /// Atomically moves the member's files to a new data directory, and leaves this one empty. Returns the
+    /// new path, as one word of a shell command.
     fn move_aside(&mut self) -> Result<String, Self::Error>;
 }
 
@@ -96,7 +98,7 @@ pub enum Initial<E> {
     Listed(E, Box<Newcomer>, Option<Identify>),
 }
 
-/// What a member answers on its ports while it has no host yet.
+/// What a member answers on its ports during startup, before the real server runs.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Probes {
@@ -104,7 +106,7 @@ pub struct Probes {
     pub reason: &'static str,
     /// Whether it serves the peer ports, besides those for metrics.
     pub serves_peers: bool,
-    /// The whole response to `GET /members` there.
+    /// The complete HTTP response to `GET /members` on the peer ports.
     pub members: Option<String>,
 }
 
@@ -149,7 +151,8 @@ pub trait Process<D: Directory> {
     /// Opens the ports, and does whatever else can fail before the member's files are written.
     fn prepare(&mut self, first: Option<&Bootstrap>, found: &[Found]) -> Result<(), Self::Error>;
 
-    /// Runs the recovery that ends this step. Afterwards the directory has a [`RecordFile::Layout`].
+    /// Loads the replica from disk, for the kind of start that `step` names. Afterwards the directory has a
+    /// [`RecordFile::Layout`].
     async fn recover(
         &mut self,
         directory: &mut D,

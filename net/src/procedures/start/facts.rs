@@ -9,9 +9,10 @@ use crate::arbitration::Record;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Facts {
     pub(super) found: Vec<Found>,
-    /// The content of `incarnation`, if a start was counted here.
+    /// The content of the file `incarnation`, which holds the number of the last start. None if it is
+    /// missing.
     pub(super) last_start: Option<Vec<u8>>,
-    /// A restore, a takeover or a migration has created the directory.
+    /// The directory was created with data already in it: by a restore, a takeover or a migration.
     pub(super) began_with_data: bool,
     pub(super) is_removed: bool,
     pub(super) record: Record,

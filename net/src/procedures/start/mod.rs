@@ -1,6 +1,10 @@
 //! How a member starts: the one procedure that decides which cluster it starts in. The server and the
 //! simulator both run it.
 //!
+//! A *history* is one line of committed log entries, begun by a bootstrap, a restore or
+//! `--force-new-cluster`. When two histories meet, a stored *verdict* can decide between them. The loser has
+//! *yielded*, and serves no clients. A *forced start* is one in which `--force-new-cluster` takes effect.
+//!
 //! | stored fact | file | durable | if it is lost |
 //! | --- | --- | --- | --- |
 //! | the IDs, and the initial members (`Origin`) | `origin` | before the first WAL record | Without a WAL, a directory that has run refuses to start. |
@@ -71,7 +75,7 @@ impl Flags {
     }
 }
 
-/// A member that is ready for its host.
+/// A member whose data is loaded, and from which the running server (`Host`) can be built.
 #[non_exhaustive]
 pub struct Started {
     /// Its data.
@@ -82,7 +86,7 @@ pub struct Started {
     pub arbitration: arbitration::Settings,
     /// Its directory or its log says that it was removed.
     pub is_removed: bool,
-    /// What the driver has to run beside the host.
+    /// Set if the member may have rejoined as a learner. The caller must run it while the member serves.
     pub promotion: Option<Promotion>,
 }
 
@@ -126,7 +130,8 @@ pub async fn start<D: Directory, P: Process<D>>(
     let options = process.options(first.as_ref(), incarnation, seed);
     let recovery = Recovery::start(options, facts.found, first, process.now())
         .skipping_covered_wal(!flags.has_backup);
-    // The flag also lets a directory begin again that has lost everything but its mark.
+    // `--force-new-cluster` also allows a bootstrap in a directory that has lost everything but the file
+    // `mark`.
     let recovery = match step == Step::Force || is_first && flags.force_new_cluster {
         true => recovery.forcing_new_cluster(),
         false => recovery.repairing(),
@@ -134,7 +139,8 @@ pub async fn start<D: Directory, P: Process<D>>(
     let replica = process.recover(directory, step, recovery).await?;
     records::store_incarnation(&mut directory.records(), incarnation).map_err(P::Error::from)?;
 
-    // An earlier forced start may have ended as soon as its entries were durable.
+    // An earlier forced start may have crashed after its entries were durable, but before it updated
+    // `history`.
     let is_forced = step == Step::Force || facts.record.predates_forced_start(&replica);
     if facts.is_removed && (is_forced || is_first) {
         directory.records().remove(RecordFile::Removed).map_err(P::Error::from)?;
@@ -144,7 +150,7 @@ pub async fn start<D: Directory, P: Process<D>>(
         process
             .log(Level::Warning, &format!("cannot reserve space in the data directory: {error}"));
     }
-    // Each of the last two steps can have deleted the file.
+    // The file `removed` may have been deleted above, either directly or by `store_history`.
     facts.is_removed =
         facts.is_removed && !matches!(directory.records().read(RecordFile::Removed), Ok(None));
 
@@ -165,7 +171,8 @@ pub async fn start<D: Directory, P: Process<D>>(
     Ok(Started { replica, incarnation, arbitration, is_removed, promotion })
 }
 
-/// Asks the peers until the step is clear. Also returns the IDs for an empty directory.
+/// Asks the peers until the kind of start is decided. For a member that starts without data, also returns its
+/// cluster and member IDs.
 async fn choose<D: Directory, P: Process<D>>(
     process: &mut P,
     directory: &D,

@@ -1,4 +1,7 @@
 //! Which step a start takes: a pure function of the directory, the flags and the peers' responses.
+//!
+//! A *history* is one line of committed log entries, begun by a bootstrap, a restore or
+//! `--force-new-cluster`.
 
 use quorra_core::disk::File;
 use quorra_core::replica::{Bootstrap, needs_bootstrap};
@@ -45,7 +48,8 @@ pub(super) enum Next {
     /// Ask whether the cluster still runs.
     AskFormerPeers,
     Take(Step),
-    /// Only a part of a restored directory is there, which must not pass for a new member.
+    /// Refuse to start: files of a restored directory are missing, and it must not be mistaken for a new
+    /// member's.
     Refuse,
 }
 

@@ -1,4 +1,9 @@
 //! The formats of the [small files](RecordFile), and the order in which they are written.
+//!
+//! A *history* is one line of committed log entries, begun by a bootstrap, a restore or
+//! `--force-new-cluster`. When two histories meet, a stored *verdict* can decide between them. The loser has
+//! *yielded*, and serves no clients. The file `history` holds the verdicts. Losing one would let the member
+//! serve outdated data, so they must be stored even on a full disk.
 
 use quorra_core::disk::{DiskRead, File};
 use quorra_core::identity::Incarnation;
@@ -11,13 +16,16 @@ use crate::arbitration::Record;
 
 /// The version in `layout`. Version 1 is the flat directory of 0.1.0, which has no such file.
 pub const LAYOUT_VERSION: u64 = 2;
-/// The same layout, with a history that has yielded. Releases before 0.4.0 would serve it, and refuse this.
+/// The version in `layout` once the history has yielded. The layout is the same, but releases before 0.4.0,
+/// which would ignore the verdict and serve clients, refuse this version.
 pub const YIELDED_LAYOUT_VERSION: u64 = 3;
 /// The padding after the record in `history`. It reserves space, so that a verdict can be written on a full
 /// disk.
 const RESERVED_BYTES: usize = 16 << 10;
-/// A full copy-on-write file system refuses overwrites too, but can shorten a file. So one block of the padding
-/// ends with this byte, and a `history` that is truncated after it belongs to a history that has yielded.
+/// The last byte of one block of the padding in `history`. If the file ends there, the history has yielded.
+///
+/// This is the last resort on a full copy-on-write file system, which refuses overwrites but can still
+/// truncate a file.
 const YIELD_MARKER: u8 = b'\t';
 const BLOCK_BYTES: usize = 4_096;
 
@@ -76,7 +84,7 @@ pub fn store_history<F: RecordFiles>(files: &mut F, record: &Record) -> Result<(
         }
         return written.and(guarded);
     }
-    // A removal by a forced start ends with the verdict.
+    // The history no longer yields, so a removal by the other history's `--force-new-cluster` is void too.
     if read_layout(files)?["version"] == YIELDED_LAYOUT_VERSION {
         files.remove(RecordFile::Removed)?;
     }
@@ -102,7 +110,8 @@ fn write_history<F: RecordFiles>(files: &mut F, record: &Record) -> Result<(), F
     }
 }
 
-/// Truncates `history` after its [`YIELD_MARKER`], unless it holds a verdict against this member.
+/// Records that the history has yielded by truncating `history` after its [`YIELD_MARKER`]. Does nothing if
+/// the stored record already says so.
 fn mark_verdict<F: RecordFiles>(files: &mut F) -> Result<(), F::Error> {
     let stored = files.read(RecordFile::History)?.unwrap_or_default();
     match stored.iter().position(|byte| *byte == YIELD_MARKER) {
@@ -119,7 +128,8 @@ fn only_marks_verdict(stored: &[u8]) -> bool {
         && !Record::decode(stored).is_ok_and(|it| it.has_yielded())
 }
 
-/// Pads a record, with a [`YIELD_MARKER`] if that is not the last byte.
+/// Pads a record to `length`. The [`YIELD_MARKER`] is included only if more padding follows it, because a
+/// file that ends with it means that the history has yielded.
 fn pad_history(text: &str, length: usize) -> String {
     match (text.len() + 2).next_multiple_of(BLOCK_BYTES) {
         end if end < length => {
@@ -142,7 +152,8 @@ fn set_layout_version<F: RecordFiles>(files: &mut F, version: u64) -> Result<(),
     replace_or_overwrite(files, RecordFile::Layout, &format!("{layout}\n"))
 }
 
-/// For a change within one sector, which must also work on a full disk.
+/// Replaces a file, or overwrites it in place if that fails, as on a full disk. The text must fit in one
+/// sector, so that the overwrite is atomic.
 fn replace_or_overwrite<F: RecordFiles>(
     files: &mut F,
     file: RecordFile,
@@ -155,7 +166,8 @@ fn replace_or_overwrite<F: RecordFiles>(
     })
 }
 
-/// Records that the cluster has removed this member. One that was down then never gets the log entry.
+/// Records that the cluster has removed this member. The log is not enough: a member that was down during its
+/// removal never receives that entry.
 ///
 /// # Errors
 /// If the disk fails.

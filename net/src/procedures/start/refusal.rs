@@ -1,4 +1,8 @@
 //! Why a member does not start.
+//!
+//! A *history* is one line of committed log entries, begun by a bootstrap, a restore or
+//! `--force-new-cluster`. When two histories meet, a stored *verdict* can decide between them. The loser has
+//! *yielded*, and serves no clients.
 
 use std::fmt;
 
@@ -21,7 +25,8 @@ pub enum Refusal<E> {
         /// What is wrong with it.
         reason: String,
     },
-    /// Neither this file nor the WAL gives a number for the start.
+    /// The number of the last start can be read neither from the `incarnation` file at this path nor from the
+    /// WAL.
     DamagedIncarnation(String),
     /// No member of the history of `--join-history` serves at these URLs.
     HistoryNotFound(HistoryId, Vec<String>),

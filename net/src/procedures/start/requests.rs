@@ -1,4 +1,7 @@
 //! The requests that a start sends to other members.
+//!
+//! A *history* is one line of committed log entries, begun by a bootstrap, a restore or
+//! `--force-new-cluster`.
 
 use quorra_core::history::HistoryId;
 use quorra_core::identity::{ClusterId, Incarnation, MemberId};
@@ -50,7 +53,8 @@ pub(super) async fn ask_as_newcomer<D: Directory, P: Process<D>>(
     first.await?.map_err(Refusal::NotAccepted)
 }
 
-/// The same for a member that still has its data. It does not wait for a history that may be mistyped.
+/// Like `ask_as_newcomer`, for `--join-history` on a member that still has its data. It fails instead of
+/// waiting if the history is not found, because the flag may be mistyped.
 pub(super) async fn ask_other_history<D: Directory, P: Process<D>>(
     process: &mut P,
     flags: &Flags,
@@ -75,7 +79,7 @@ pub(super) async fn ask_former_peers<D: Directory, P: Process<D>>(
     let read = async { Former::read(&options, &facts.found, now, |it| directory.read(it)) };
     let former =
         process.wait(Some(Probes { reason, serves_peers: false, members: None }), read).await?;
-    // The recovery is going to fail, and to say why.
+    // The data cannot be read. Continue, because the recovery will fail with a more precise error.
     let Some(former) = former else { return Ok(true) };
     let forced =
         ForcedStart::new(former, facts.record.clone(), flags.peer_urls.clone(), process.random()?);

@@ -17,7 +17,7 @@ messages! {
     HealthListRequest {}
 
     HealthListResponse {
-        /// By the names of services.
+        /// The status of each service, by name.
         1 statuses: Vec<StatusesEntry>,
     }
 

@@ -160,7 +160,7 @@ messages! {
     }
 
     CompactionRequest {
-        /// Reads below it fail afterwards.
+        /// The revision to compact at. Afterwards, reads of older revisions fail.
         1 revision: i64,
         /// Respond only after the compacted revisions have been removed.
         2 physical: bool,

@@ -64,7 +64,7 @@ messages! {
 
     LeaseLeasesResponse {
         1 header: Option<ResponseHeader>,
-        /// All of them.
+        /// All leases.
         2 leases: Vec<LeaseStatus>,
     }
 

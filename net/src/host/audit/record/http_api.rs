@@ -1,7 +1,8 @@
-//! The record of a request to the HTTP API.
+//! The audit record of a request to Quorra's HTTP API (`/kv`, `/services`).
 //!
-//! Such a request may check a password, read, and grant or revoke a lease. Its one record is that of the v3
-//! call which it stands for: its last write of keys, or else its reads.
+//! Such a request takes several *steps*, each a request to the replica: it may check a password, read or
+//! write keys, and grant or revoke a lease. It still gets only one record, which looks like that of a v3 call
+//! and describes its last write of keys, or else its reads.
 
 use quorra_core::replica::{Read, Request};
 use quorra_core::store::command::Body;
@@ -15,7 +16,7 @@ use crate::api::v3::http_api::Description;
 pub(super) struct Steps {
     changes: bool,
     has_written: bool,
-    /// The replica works on a request that the record describes.
+    /// The current step is one that the record describes, and not an auxiliary one such as a login.
     is_recorded: bool,
     renewed: Option<quorra_core::store::v3::LeaseId>,
 }
@@ -26,7 +27,7 @@ impl Record {
         let level = if changes { AuditLevel::Writes } else { AuditLevel::All };
         let mut record = Box::new(Self::new(Route::V3 { service, method }, level));
         record.steps = Some(Steps { changes, ..Steps::default() });
-        // It may be denied before the replica sees its keys.
+        // Record the keys now, because the request may be denied before any step names them.
         if let Some((name, keys)) = keys {
             record.add_range(name, Operation::Browse(&keys).bounds(), |_| {});
         }
@@ -63,7 +64,7 @@ impl Record {
         }
     }
 
-    /// `status` is none if the client has left.
+    /// Sets the outcome from the response's HTTP status, which is None if the client has disconnected.
     pub(super) fn end_steps(&mut self, status: Option<u16>) {
         let Some(Steps { has_written, renewed, .. }) = self.steps else { return };
         self.outcome = match status {
