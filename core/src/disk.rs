@@ -47,7 +47,8 @@ pub enum File {
     Origin,
     /// The WAL's durable high-water mark, with which recovery detects a lost end of the log.
     Mark,
-    /// Exists only while damaged files are being set aside, so that a crash cannot leave half of them.
+    /// Exists only while damaged files are being moved to `set-aside/`, so that the next start can complete a
+    /// move that a crash has interrupted.
     Repair,
     /// The state of a member that diverged from the quorum, in checkpoint format, in the set-aside
     /// directory with this number. It is not listed at startup.
@@ -98,8 +99,10 @@ pub enum DiskOp {
     Remove(File),
     /// Changes nothing, and fails with [`DiskFailure::Full`] if less than this is free, in bytes.
     Room(u64),
-    /// Moves the published file to the state that is being set aside, and syncs the directories.
-    /// [`File::Mark`] completes that state. Nothing is overwritten. Only recovery asks for this.
+    /// Moves the published file into a directory under `set-aside/`, and syncs the directories.
+    ///
+    /// [`File::Mark`] is moved last, and completes that directory. Nothing is overwritten. Only recovery asks
+    /// for this.
     SetAside(File),
 }
 

@@ -53,7 +53,8 @@ pub const REPAIR_ORIGIN_VERSION: u32 = 2;
 pub const MARK_MAGIC: &[u8; 8] = b"QuorraMk";
 /// The version of the v2 store's dump inside a snapshot file.
 pub const V2_DUMP_VERSION: u8 = 1;
-/// The version of a backup's log pieces. Their entries, like a full backup, have the cluster's level.
+/// The version of a backup's log files. The entries in them use the cluster's format level, as full backups
+/// do.
 pub const BACKUP_LOG_VERSION: u8 = 1;
 
 /// The safeguards that a cluster lacks below a level. `quorractl doctor` lists those that are not

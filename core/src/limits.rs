@@ -2,6 +2,9 @@
 //!
 //! Anything that a client or peer can make grow has a limit. A full queue causes an error response or
 //! backpressure on the socket, never more memory use. A *turn* is one iteration of the event loop.
+//!
+//! A *slice* is the part of a long operation that runs in one turn. A *checkpoint* is a Raft snapshot on
+//! disk. An *import* copies a running etcd cluster, its *source*.
 
 /// The default of `--max-request-bytes`: the largest encoded write (etcd: 1.5 MiB).
 pub const REQUEST_BYTES_DEFAULT: usize = 1_572_864;
@@ -38,7 +41,7 @@ pub const ZEROS_AHEAD_BYTES: u64 = 4 << 20;
 /// The free disk space required in addition to room for a checkpoint. Below it, writes that add data
 /// are rejected. Deletes and new WAL segments use the reserve until a checkpoint frees space.
 pub const DISK_RESERVE_BYTES: u64 = 4 * ZEROS_AHEAD_BYTES;
-/// A checkpoint is not due until it replaces this much of the log and of deleted data.
+/// A checkpoint is not due until it would free this many bytes of log and deleted data.
 pub const CHECKPOINT_LOG_BYTES_MIN: u64 = 256 << 20;
 /// A chunk of a checkpoint is closed when it holds this much.
 pub const CHECKPOINT_CHUNK_BYTES: usize = 1 << 20;
@@ -88,8 +91,8 @@ pub const REQUESTS_PENDING_MAX: usize = 65_536;
 /// Reads of many keys that are queued or in progress. It is below `REQUESTS_PENDING_MAX`, to leave room
 /// for other requests.
 pub const LONG_READS_MAX: usize = 4_096;
-/// Reads of many keys that wait within transactions, which may have thousands each. Beyond them such
-/// transactions are refused.
+/// Reads of many keys that are pending inside transactions. One transaction may have thousands. At the limit,
+/// further transactions that read are refused.
 pub const LONG_READS_WITHIN_MAX: usize = 65_536;
 /// The total size of incomplete requests and unread responses on all client connections. A slow
 /// connection that holds much of it while others wait is closed.
@@ -107,9 +110,11 @@ pub const TXN_OPS_MAX: usize = 128;
 /// The most operations and comparisons in a transaction, including nested ones. They run without
 /// yielding, and `--max-txn-ops` alone would allow a million.
 pub const TXN_OPS_IN_ALL_MAX: usize = 4_096;
-/// States that repairs have set aside in one data directory. Another repair waits for the operator.
+/// The most damaged or diverged states that self-repairs keep under `set-aside/` in one data directory. At
+/// the limit, the next repair waits for the operator.
 pub const SET_ASIDE_STATES_MAX: usize = 3;
-/// Further states that were set aside without proof of a loss. Another one replaces the oldest.
+/// The most additional states kept under `set-aside/` as a precaution, without proof that they hold lost
+/// writes. At the limit, a new one replaces the oldest.
 pub const PRECAUTIONARY_COPIES_MAX: usize = 2;
 /// The most client identities for which a limit can be configured.
 pub const CLIENT_LIMITS_MAX: usize = 1_000;
@@ -117,10 +122,11 @@ pub const CLIENT_LIMITS_MAX: usize = 1_000;
 /// A longer client identity is truncated to this length.
 pub const IDENTITY_BYTES_MAX: usize = 512;
 
-/// Requests of one identity that its limit delays on a member.
+/// The most requests of one client identity that a member delays to enforce that client's limit.
 pub const DELAYED_REQUESTS_MAX: usize = 2_048;
 
-/// The size of all requests that limits delay on a member. One identity may use half of it.
+/// The total size of the requests that a member delays to enforce client limits. One identity may use half of
+/// it.
 pub const DELAYED_BYTES_MAX: usize = 32 << 20;
 
 /// Audit records that wait to be written. Further ones are dropped and counted.
@@ -181,8 +187,8 @@ pub const IMPORT_STEP_BYTES: usize = 512 << 10;
 pub const IMPORT_GRACE_SECONDS: u64 = 600;
 /// How many leases are read in one check of the source of a finished import.
 pub const IMPORT_LEASES_PER_CHECK: usize = 2_048;
-/// How many keys written past the source's fence, and how many renewed leases, the status of an import
-/// lists.
+/// The most keys, and the most leases, that the status of an import lists as written or renewed at the source
+/// after the source was made read-only.
 pub const IMPORT_LISTED_MAX: usize = 100;
 /// The default of `--quota-backend-bytes` (etcd: 2 GiB).
 pub const QUOTA_BYTES_DEFAULT: u64 = 2 << 30;

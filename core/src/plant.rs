@@ -4,6 +4,9 @@
 //! `plants`, the simulator chooses a bug at run time, so that one binary can test them all.
 //!
 //! Without that feature, which no crate enables by default, every check is the constant `false`.
+//!
+//! A *checkpoint* is a Raft snapshot on disk. An *import* copies a running etcd cluster, its *source*. To
+//! finish, it blocks writes at the source (the *fence*), and then enables them here (the *switch*).
 
 #[cfg(feature = "plants")]
 use core::sync::atomic::{AtomicU8, Ordering};
@@ -43,7 +46,8 @@ bugs! {
     LongChunks,
     /// A checkpoint takes the place of the log without having been read back.
     UnreadCheckpoint,
-    /// A member whose log is empty takes the initial cluster from the flags of a later start.
+    /// A member that restarts with an empty log takes the initial cluster from its current flags, not from
+    /// those of its first start.
     LaterFlags,
     /// Recovery trusts WAL records that a failed fsync has left only in the page cache.
     TrustedCache,
@@ -61,7 +65,7 @@ bugs! {
     MixedSnapshots,
     /// Recovery ignores the `mark` file, so a lost end of the WAL goes unnoticed.
     UnnoticedLoss,
-    /// A data directory that has lost everything but its incarnation is treated as new.
+    /// A data directory that has lost everything but its start counter (incarnation) is treated as new.
     ForgottenStart,
     /// A member votes although it has lost entries that it acknowledged.
     IncompleteVoter,
@@ -118,7 +122,7 @@ bugs! {
     ExpiredLock,
     /// The leader of an Election can still proclaim after its key was deleted.
     DeposedLeader,
-    /// A snapshot has the leases of the moment when they are written, not those of its revision.
+    /// A snapshot has the leases that exist when its lease section is written, not those at its revision.
     LateLeases,
     /// A restore ignores the compaction revision.
     UncompactedRestore,
@@ -144,7 +148,7 @@ bugs! {
     EarlyRepairRead,
     /// A repair deletes the state that it replaces, instead of setting it aside.
     DiscardedState,
-    /// A salvage claims to have the entries after the damage.
+    /// A salvage of damaged files reports that it has recovered the entries after the damage.
     HopefulSalvage,
     /// A finished import does not raise its fence again after it was disarmed.
     TrustedFence,
@@ -154,7 +158,7 @@ bugs! {
     MissedAuthEnable,
     /// An import goes on with a source that has another history.
     UncheckedSource,
-    /// An import replaces its complete copy without keeping it.
+    /// An import that starts over discards its earlier complete copy of the source, instead of saving it.
     UnkeptCopy,
     /// The switch of an import is applied after its abort.
     SwitchAfterAbort,
@@ -174,7 +178,8 @@ bugs! {
     ResignWithoutBetter,
     /// The key index keeps the old copy of a record that was moved out of a sparse block.
     HalfMovedRecord,
-    /// A write that compares a range takes the whole slice, so long reads do not advance.
+    /// A write that compares a range uses up the work budget of an event-loop iteration, so long reads do not
+    /// advance.
     StarvedReads,
     /// A gap in the audit log counts only the last batch that was dropped.
     UndercountedGap,

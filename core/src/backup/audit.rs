@@ -1,5 +1,11 @@
 //! The leader's periodic audit of the backup target. It detects lost files and other writers, and applies
 //! retention.
+//!
+//! A *piece* is a backup file: a full backup, or a run of log entries. A *series* is a chain of pieces
+//! without gaps. A *history* is a cluster's log since a bootstrap, a restore or `--force-new-cluster`. A
+//! history has one *branch*, or several if its log has diverged, as after a start from an old copy of a disk.
+//! Notes are empty files whose names record facts about a series: its branch (the *label*), a leader's
+//! progress (a *heartbeat*), or the first entry from which retention keeps every point (the *floor*).
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -56,7 +62,7 @@ pub(crate) struct Audited {
     pub(crate) damaged: Vec<(Piece, String)>,
     /// Whether the leader's last entry can be restored.
     pub(crate) reaches: bool,
-    /// The newest point exists only in a damaged full backup, so a restore of the latest state refuses.
+    /// The newest state exists only in a damaged full backup, so a restore of the latest state is refused.
     pub(crate) lacks_newest: bool,
     /// A copy of the cluster has written to the series, or to another one of its branch.
     pub(crate) is_contested: bool,
@@ -72,7 +78,7 @@ pub(crate) struct Audited {
     pub(crate) pieces: Vec<Piece>,
     pub(crate) bytes: u64,
     pub(crate) prune_failure: Option<String>,
-    /// The series of other histories that a restore could mean.
+    /// The series of other histories that make a restore ambiguous, because no child has replaced them.
     pub(crate) rivals: Vec<Series>,
     /// The series of this history's ancestors, and those without a label.
     pub(crate) leftovers: Vec<Series>,
@@ -148,7 +154,7 @@ impl Audit {
         let mut noted = Vec::from_iter(
             notes.filter(|it| matches!(it.fact, Fact::Loss(..))).map(Note::to_string),
         );
-        // A later term in the target means that another leader decides, and deletes.
+        // A later term in the target means that this leader is deposed. Only its successor may delete.
         let is_in_charge = found.extent.term <= self.term;
         found.vanished = self.find_vanished(&catalog).filter(|_| is_in_charge);
         if found.reaches && is_in_charge && !found.is_contested {
@@ -174,7 +180,8 @@ impl Audit {
             found.restorable_from = span.map(|span| span.first.start_time());
             let unmarked = catalog.vanished.iter().find(|it| plan.obsolete.contains(&it.marker()));
             found.vanished = found.vanished.or_else(|| unmarked.copied());
-            // A full target may have rejected the floors that explain earlier deletions.
+            // A target without space may have rejected the new floor notes. Count them as stored, or the
+            // files that retention deleted would be reported as lost.
             let floors = if self.stall.is_some() { &plan.floors[..] } else { &[] };
             catalog.change_notes(floors, &plan.expired_losses);
         }
@@ -198,7 +205,8 @@ impl Audit {
             let list = if is_rival(group) { &mut found.rivals } else { &mut found.leftovers };
             list.extend(&group.series);
         }
-        // The oldest ancestor is pruned first, so that the others stay linked.
+        // List the oldest ancestor first, to be pruned first. Each label names only its parent, so pruning a
+        // history in the middle would hide that the older ones are ancestors.
         let all = found.leftovers.clone();
         found
             .leftovers
@@ -208,9 +216,9 @@ impl Audit {
 
     /// Finds a full backup that the last audit kept and that has disappeared since.
     ///
-    /// Another full backup of the same state replaces it, because retention may have chosen between the two
-    /// while the second was being stored. Those before the floor are ignored: a former leader may have
-    /// deleted one late, and `Fact::Kept` notes show which must exist.
+    /// It does not count as lost if another full backup has the same state, because retention may have chosen
+    /// between the two while the second was being stored. Full backups before the floor are ignored: a former
+    /// leader may have deleted one late, and `Fact::Kept` notes show which must exist.
     fn find_vanished(&self, catalog: &Catalog) -> Option<Piece> {
         self.expected.iter().copied().find(|full| {
             catalog.floor(full.series) <= Some(full.end.index)

@@ -1,4 +1,10 @@
-//! What a target holds, judged by the names of its files.
+//! What a backup target holds, judged by the names of its files.
+//!
+//! A *piece* is a backup file: a full backup, or a run of log entries. A *series* is a chain of pieces
+//! without gaps. A *history* is a cluster's log since a bootstrap, a restore or `--force-new-cluster`. A
+//! *note* is an empty file whose name records a fact about a series. A *heartbeat* is a file in which a
+//! leader records that the series was complete at some time. The *floor* is the entry from which retention
+//! keeps every restore point.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -24,7 +30,7 @@ pub struct Catalog {
     pub(super) unmarked: Vec<Piece>,
     /// Full backups of which only the marker is left.
     pub(super) vanished: Vec<Piece>,
-    /// Temporary files, each with its series and the last entry that it is about.
+    /// Unfinished uploads: the series, the last log index in the file's name, and that name.
     pub(super) temporary: Vec<(Series, Index, String)>,
 }
 
@@ -62,7 +68,7 @@ impl fmt::Display for Hole {
     }
 }
 
-/// The series of a temporary file, and the last entry that it is about.
+/// The series and the last log index in the name of a temporary file. The index may be zero for a note.
 fn parse_temporary(name: &str) -> Option<(Series, Index)> {
     let (stem, _) = name.strip_suffix(TEMPORARY_SUFFIX)?.rsplit_once('.')?;
     if let Some(piece) = Piece::parse(stem.strip_suffix(MARKER_SUFFIX).unwrap_or(stem)) {
@@ -212,7 +218,7 @@ impl Catalog {
         })
     }
 
-    /// How far a series has come, by any of its files. Its pieces may no longer reach that far.
+    /// The furthest position that any file of a series mentions. Its pieces may no longer reach that far.
     pub(super) fn extent(&self, series: Series) -> Extent {
         let others = self.unmarked.iter().chain(&self.vanished).filter(|it| it.series == series);
         let pieces = self.pieces_of(series).iter().chain(others);
@@ -256,7 +262,8 @@ impl Catalog {
         later.iter().filter_map(|piece| Some((piece.log_start()?, piece)))
     }
 
-    /// The piece after which a series continues, unless a piece that leads there is missing.
+    /// The piece that the next log piece of a series must follow. None if a missing piece makes its end
+    /// unrestorable.
     pub(super) fn tip_of(&self, series: Series) -> Option<Piece> {
         let floor = self.floor(series).unwrap_or_default();
         // The log may lag behind the newest full backup, and is continued from its own end.
@@ -301,7 +308,7 @@ impl Catalog {
         spans
     }
 
-    /// What is missing from a series although retention keeps it, each as a clause.
+    /// Describes, for the operator, each part of a series that is missing although retention should keep it.
     #[must_use]
     pub fn losses(&self, series: Series) -> Vec<String> {
         self.losses_until(series, Index(u64::MAX))
@@ -316,7 +323,8 @@ impl Catalog {
         let mut ends =
             self.logs_after(series, Index(0)).map(|(_, piece)| piece.end.index).peekable();
         let heartbeat = self.heartbeats(series).map(|heartbeat| heartbeat.index).max();
-        // Version 0.2.0 notes no floor, but keeps no log piece without a full backup before its end.
+        // Version 0.2.0 writes no floor note. But it keeps a log piece only if a full backup precedes that
+        // piece's end, so the end of the oldest log piece serves as the floor.
         let floor = self.floor(series).or_else(|| ends.peek().copied()).or(heartbeat);
         let Some(floor) = floor.filter(|floor| *floor != EXPIRED) else { return losses };
         let last = ends.chain(heartbeat).fold(floor, Index::max).min(last);
@@ -331,7 +339,8 @@ impl Catalog {
         losses
     }
 
-    /// The gaps between the log pieces of a series. [`Self::losses`] also considers its two ends.
+    /// The gaps between the log pieces of a series. [`Self::losses`] also finds what is missing at the start
+    /// and the end of the series.
     #[must_use]
     pub fn holes(&self, series: Series) -> Vec<Hole> {
         let logs = Vec::from_iter(self.logs_after(series, Index(0)));

@@ -1,4 +1,9 @@
 //! Chooses the history to restore from, and refuses if the request matches more than one.
+//!
+//! A *history* is a cluster's log since a bootstrap, a restore or `--force-new-cluster`. The history that it
+//! was restored or forced from is its *parent*. A *piece* is a backup file: a full backup, or a run of log
+//! entries. A *series* is a chain of pieces without gaps. Its *label* is a file that names its history. A
+//! *group* is the series that hold the same log.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -53,8 +58,8 @@ pub struct Overview {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Recovered {
-    /// The restored state. It is inexact only at the end of a series of version 0.2.0, which has no
-    /// heartbeats to show that the cluster was idle.
+    /// The restored state. `is_exact` is false only if the wanted time is after the end of a series written
+    /// by version 0.2.0, which did not record for how long the cluster was idle.
     pub restored: Restored,
     /// The series that it comes from.
     pub series: Series,
@@ -62,16 +67,18 @@ pub struct Recovered {
     pub revision_bound: i64,
     /// The history was chosen among several.
     pub has_alternatives: bool,
-    /// The end of a named series was restored, and its history goes on in this one.
+    /// Set if the end of a series was restored by name, but its history continues: the series that has the
+    /// later entries.
     pub continued_in: Option<Series>,
     /// The wanted revision comes from a full backup that was taken after later commands. Those may
     /// have changed users, leases or v2 keys.
     pub has_later_commands: bool,
     /// Some of the pieces were not encrypted.
     pub has_plaintext: bool,
-    /// The writes of its history after the point. They are not counted for [`Request::prefer`].
+    /// The later writes of the same history, which the restored state lacks. They are not counted if
+    /// [`Request::prefer`] is set.
     pub omitted: Option<Omitted>,
-    /// The same for the writes of its history's parent that it lacks.
+    /// Like `omitted`, for the writes that the parent history made after the fork.
     pub omitted_of_parent: Option<Omitted>,
     /// The time up to which it has every write, as far as the backup shows.
     pub complete_until: WallTime,
@@ -164,7 +171,8 @@ impl Request {
         self.restore_in(&catalog, &chosen, has_alternatives, store)
     }
 
-    /// Other series of the same history may make up for pieces that the named one has lost.
+    /// Restores a named point from `series`. If that fails, tries again together with the other series of its
+    /// history, which may have the missing entries.
     fn restore_point(
         &self,
         catalog: &Catalog,
@@ -381,7 +389,8 @@ pub(super) fn candidates<'a>(catalog: &Catalog, groups: &'a [Group], goal: Goal)
         _ if groups.len() == 1 => true,
         Goal::Point(name) => group.series.contains(&name.series),
         Goal::Latest => !group.is_succeeded(groups),
-        // If a parent was still running when its child says that it began, a clock is wrong.
+        // A child replaces its parent only if the parent had ended by `time`. If the parent was still
+        // running, a clock may be wrong, so both remain candidates.
         Goal::Time(time) => {
             let has_child =
                 groups.iter().any(|it| it.born(catalog) <= time && it.succeeds(group, groups));
@@ -389,7 +398,8 @@ pub(super) fn candidates<'a>(catalog: &Catalog, groups: &'a [Group], goal: Goal)
             group.born(catalog) <= time && !(has_child && has_ended(timeline(group)))
         }
         Goal::Revision(revision) => {
-            // An entry adds at most one revision, so any lower ones came with a restore.
+            // An entry adds at most one revision, so the history began at or above its revision minus its log
+            // index. Lower revisions were inherited through a restore.
             let started_at = |full: &Piece| {
                 let Index(entries) = full.end.index;
                 full.revision().map(|last| last.saturating_sub_unsigned(entries))

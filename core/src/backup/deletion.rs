@@ -1,4 +1,8 @@
-//! Deletes files from a target that may protect some of them, or may be full.
+//! Deletes files from a backup target that may protect some of them, or may be full.
+//!
+//! A *series* is a chain of backups without gaps. Its *label* file names the cluster history that it belongs
+//! to. Its *floor* file records that the files before some entry were deleted on purpose. A *unit* is a file
+//! together with the marker files that vouch for it, which are deleted first.
 
 use alloc::collections::BTreeSet;
 use alloc::format;

@@ -1,4 +1,10 @@
 //! Groups the series of a target by history, and tells which history has succeeded which.
+//!
+//! A *history* is a cluster's log since a bootstrap, a restore or `--force-new-cluster`. It is a *child* of
+//! the history that it was restored or forced from. A history has one *branch*, or several if its log has
+//! diverged, as after a start from an old copy of a disk. A *series* is a chain of backups without gaps, and
+//! its *label* file names its branch and parent. A *heartbeat* is a file in which a leader records that the
+//! series was complete at some time.
 
 use alloc::vec::Vec;
 
@@ -38,8 +44,10 @@ impl Group {
             .fold(label.born.min(first), WallTime::min)
     }
 
-    /// Whether it is a child of `other`, which has stored nothing since this one began. `all` are
-    /// the groups of the target: a label does not say which branch of its parent it has left.
+    /// Whether this group is a child of `other`, and `other` has stored nothing since the child began.
+    ///
+    /// `all` is every group in the target. A label names only the parent history, not its branch, so `other`
+    /// must be the only branch of that history.
     pub(super) fn succeeds(&self, other: &Self, all: &[Self]) -> bool {
         let Some(parent) = self.label.and_then(|label| label.parent) else { return false };
         let is_parent = |it: &&Self| it.branch().is_some_and(|it| it.history == parent.history);
@@ -76,8 +84,9 @@ impl Catalog {
     /// Detects a leader that kept writing to the series after a later leader took it over, and returns the
     /// last entry from before the takeover.
     ///
-    /// One of the two must lead a copy of the cluster. It takes two heartbeats to show this: one may just
-    /// have arrived late, but a deposed leader cannot confirm its leadership for a second.
+    /// One of the two leaders must then belong to a copy of the cluster. The proof is two late heartbeats of
+    /// the earlier leader. One may just be a delayed upload, but each heartbeat needs a quorum's
+    /// confirmation, so a deposed leader cannot write another.
     pub(super) fn contested_after(&self, series: Series) -> Option<Index> {
         self.notes_of(series).iter().find_map(|note| {
             let Fact::Takeover(term, found) = note.fact else { return None };

@@ -1,4 +1,6 @@
-//! The file format of a log piece.
+//! The file format of a log piece: a backup file that holds a run of committed entries.
+//!
+//! A *point* is a log index and term, with the timestamp of the last command up to there.
 //!
 //! ```text
 //! magic | version | cluster | the point before the first entry | entries ... | CRC-32C of all that

@@ -107,8 +107,10 @@ impl Default for Safeguards {
     }
 }
 
-/// What a member asks its driver to do with the target. The driver passes it to [`perform`]. Members
-/// ask only for [`Task::Perform`]: the other variants were published by version 0.2.0.
+/// What a member asks its driver to do with the target. The driver passes it to [`perform`].
+///
+/// Members ask only for [`Task::Perform`]. The other variants remain for compatibility with the public API of
+/// version 0.2.0.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Task {
     /// Find the cluster's [tip](Catalog::tip), and verify its piece unless that is a full backup.
@@ -121,7 +123,7 @@ pub enum Task {
     StoreFull {
         /// The series that it belongs to.
         series: Series,
-        /// It may have been removed meanwhile. Then the task fails, and is repeated.
+        /// The checkpoint file. If it has been removed meanwhile, the task fails and is repeated.
         file: File,
         /// When the backup was asked for.
         taken: WallTime,

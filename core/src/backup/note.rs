@@ -1,5 +1,9 @@
 //! Notes: empty files whose names describe a series. Each version ignores the kinds that it does not know.
 //!
+//! A *series* is a chain of full backups and log files without gaps. A *history* is a cluster's log since a
+//! bootstrap, a restore or `--force-new-cluster`. A history has one *branch*, or several if its log has
+//! diverged, as after a start from an old copy of a disk. A *stamp* is the timestamp in a command.
+//!
 //! ```text
 //! SERIES-history-HISTORY-BRANCH-BORN[-PARENT-REVISION-INDEX-TERM-UPTIME].meta
 //! SERIES-heartbeat-TERM-UPTIME-INDEX-STAMP-TIME-KEY-APPLIED.meta
@@ -23,7 +27,7 @@ pub(crate) use crate::store::backup_record::Branch;
 use crate::time::{Duration, WallTime};
 
 const SUFFIX: &str = ".meta";
-/// The floor of a series of which only single full backups are kept.
+/// The `Fact::Floor` of a series whose log has expired, so that only individual full backups are kept.
 pub(super) const EXPIRED: Index = Index(u64::MAX);
 
 /// Clocks that differ by less are taken to agree.
@@ -80,11 +84,12 @@ pub(crate) struct Heartbeat {
     pub(crate) index: Index,
     /// The stamp of the last stored command.
     pub(crate) stamp: WallTime,
-    /// The moment, by the clock that stamps commands.
+    /// The moment at which the series was complete, by the clock that stamps commands.
     pub(crate) time: WallTime,
     /// The key that the leader encrypts with.
     pub(crate) key: Option<KeyId>,
-    /// The last entry that was applied at the moment. Any after `index` are empty, and are not stored yet.
+    /// The leader's applied index at that moment. The entries between `index` and this one carry no command,
+    /// and are not stored yet.
     pub(crate) applied: Index,
 }
 
@@ -96,7 +101,8 @@ impl Heartbeat {
     }
 }
 
-/// Times that the leader's clock has skipped or repeated, or by which the stamps were off.
+/// A range of times that is unreliable for a restore: the leader's clock skipped or repeated it, or it lies
+/// between that clock and the stamps of commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Jump {
     pub(crate) from: WallTime,

@@ -1,4 +1,8 @@
-//! Counts the writes that a restore, or the deletion of a series, leaves behind.
+//! Counts the backed-up writes that a restore leaves out, or that deleting a series would lose.
+//!
+//! A *piece* is a backup file: a full backup, or a run of log entries. A *series* is a chain of pieces
+//! without gaps. A *history* is a cluster's log since a bootstrap, a restore or `--force-new-cluster`. It is
+//! a *child* of the history that it was restored or forced from.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -41,12 +45,12 @@ impl fmt::Display for Omitted {
 }
 
 impl Omitted {
-    /// The writes of a point's history after it. None if there are none.
+    /// Counts the writes that follow `point` in its history. None if there are none.
     pub fn after(catalog: &Catalog, point: PointName, source: &mut dyn Fetch) -> Option<Self> {
         Self::count(catalog, &catalog.related(point.series), point.index, source)
     }
 
-    /// The writes of a series that no later series of its history has, nor any child.
+    /// Counts the writes of `series` that neither a later series of its history nor a child history has.
     pub fn only_in(catalog: &Catalog, series: Series, source: &mut dyn Fetch) -> Option<Self> {
         let (related, mut shared) = (catalog.related(series), Index(0));
         let own = catalog.history(series).map(|(id, _)| id);

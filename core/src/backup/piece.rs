@@ -1,5 +1,8 @@
 //! The pieces of a backup, and their names.
 //!
+//! A *piece* is a backup file: a full backup, or a run of log entries. A *series* is a chain of pieces
+//! without gaps. A *history* is a cluster's log since a bootstrap, a restore or `--force-new-cluster`.
+//!
 //! ```text
 //! SERIES-full-INDEX-TERM-TIME-REVISION-TAKEN.snap[.age][.verified]
 //! SERIES-log-INDEX-TERM-TIME-AFTER.log[.age]
@@ -31,7 +34,7 @@ pub struct Point {
     pub index: Index,
     /// Its term.
     pub term: Term,
-    /// The stamp of the last command.
+    /// The timestamp of the last command up to that entry.
     pub time: WallTime,
 }
 
@@ -139,8 +142,10 @@ impl Piece {
         }
     }
 
-    /// The oldest time that its end restores. A piece that precedes the cluster's first command has
-    /// no time of its own, and counts from the start of its series.
+    /// The earliest time for which a restore returns the state at this piece's end.
+    ///
+    /// That is the timestamp of its last command, or the start of its series if the cluster had no command
+    /// yet.
     #[must_use]
     pub fn start_time(&self) -> WallTime {
         if self.end.time.0 > 0 { self.end.time } else { self.series.begun }

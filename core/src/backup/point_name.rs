@@ -10,7 +10,7 @@ use crate::raft::Index;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PointName {
-    /// The series.
+    /// The series (a chain of backups without gaps) that holds the entry.
     pub series: Series,
     /// The last entry.
     pub index: Index,

@@ -1,4 +1,4 @@
-//! Reads one piece, and checks it.
+//! Reads and checks one piece of a backup: a full backup, or a file of committed entries (a log piece).
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -14,7 +14,8 @@ use crate::store::State;
 use crate::store::checkpoint::{Loader, Verifier};
 use crate::time::WallTime;
 
-/// The maximum size of a log piece. The writer closes a piece after the log read that fills it.
+/// The maximum size of a log piece. It is far above the configured size, which the writer checks only after
+/// it has added all entries of a WAL read.
 const LOG_BYTES_MAX: usize = 4 * limits::UNCOMMITTED_BYTES_MAX;
 
 fn reason(error: DecodeError) -> String {

@@ -1,4 +1,7 @@
 //! The public backup API of version 0.2.0, kept for compatibility and implemented with the current code.
+//!
+//! A *piece* is a backup file: a full backup, or a run of log entries. A *series* is a chain of pieces
+//! without gaps. A *history* is a cluster's log since a bootstrap, a restore or `--force-new-cluster`.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -17,7 +20,8 @@ use crate::identity::ClusterId;
 use crate::store::State;
 use crate::time::{Duration, WallTime};
 
-/// Where pieces are read from. Unlike [`Fetch`], it cannot say whether a failure is the piece's fault.
+/// Where pieces are read from. Unlike [`Fetch`], its errors do not distinguish a damaged piece from an
+/// unreachable target.
 pub trait Source {
     /// Passes the decrypted bytes of a piece to `take`, in parts of any size.
     ///
@@ -90,7 +94,8 @@ pub struct Tip {
 }
 
 impl Catalog {
-    /// The end of the cluster's series that reaches furthest, unless a piece that leads there is missing.
+    /// The end of the most advanced series of this cluster. None if a piece needed to restore that end is
+    /// missing.
     #[must_use]
     pub fn tip(&self, cluster: ClusterId) -> Option<Tip> {
         let own = self.series().filter(|series| series.cluster == cluster);

@@ -1,4 +1,8 @@
 //! What the whole cluster knows about its backup: each member's report.
+//!
+//! Only the leader uploads. The others report whether they could *take over* if they were elected. A *piece*
+//! is a backup file: a full backup, or a run of log entries. A *series* is a chain of pieces without gaps. A
+//! *history* is a cluster's log since a bootstrap, a restore or `--force-new-cluster`.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -51,7 +55,7 @@ impl Fitness {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Progress {
-    /// The leader's target, branch and key, and the last entry that it has stored there.
+    /// Where and with which key the leader backs up, and the last entry that it has stored there.
     pub(crate) stored: Option<(Record, Index)>,
     /// The series that it writes to.
     pub series: Option<Series>,
@@ -76,7 +80,7 @@ pub struct Progress {
     pub prune_failure: Option<String>,
     /// The first few things that are damaged or missing, although retention keeps them.
     pub losses: Vec<String>,
-    /// The first few series of other histories that a restore could mean.
+    /// The first few series of other histories that share the target and make a restore ambiguous.
     pub rivals: Vec<Series>,
     /// The first few series, other than `rivals`, that only `backup prune` deletes.
     pub leftovers: Vec<Series>,

@@ -1,4 +1,7 @@
 //! Rebuilds the state at a point of one history, from a full backup and the log after it.
+//!
+//! A *history* is a cluster's log since a bootstrap, a restore or `--force-new-cluster`. A *piece* is a
+//! backup file: a full backup, or a run of log entries. A *series* is a chain of pieces without gaps.
 
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
@@ -83,7 +86,7 @@ pub enum Refusal {
     Ambiguous(Vec<Overview>),
     /// Two clusters have written different entries to one series. This piece is one of them.
     Mixed(Piece),
-    /// Two copies of a cluster have written to this series, and the point may be either's.
+    /// Two copies of a cluster have written to this series, so the wanted point may belong to either copy.
     Contested(Series),
     /// The timestamps jump around the wanted time. These points and revisions could be meant.
     ClockJump(Vec<(Point, i64)>),
@@ -94,8 +97,8 @@ pub enum Refusal {
         /// Its last revision.
         revision: i64,
     },
-    /// No client has written to the newest history, and it lacks these writes of its parent. It may be a
-    /// trial that was discarded.
+    /// No client has written to the newest history, and it lacks these writes of the history that it was
+    /// restored from. It may be a test restore that was discarded.
     Unused(Series, Omitted),
     /// Pieces are missing or damaged.
     Incomplete(RestoreError),
@@ -175,8 +178,10 @@ impl<'a> Restorer<'a> {
         self.replay(fulls, Stop::Entry(index))
     }
 
-    /// A full backup with this very revision may hold later changes of users, leases and v2 keys. So
-    /// it is used only if the log that leads to the revision is gone.
+    /// Restores the state right after the write that made `revision`.
+    ///
+    /// A full backup at exactly this revision may also hold later changes of users, leases and v2 keys. So it
+    /// is used only if the log that leads to the revision is gone.
     fn restore_revision(&mut self, revision: i64) -> Result<Replay, Refusal> {
         let (timeline, stop) = (self.timeline, Stop::Revision(revision));
         let before = timeline.fulls().rev().filter(|full| full.revision() < Some(revision));
@@ -198,7 +203,8 @@ impl<'a> Restorer<'a> {
             _ => return Err(self.offer(cuts.iter().map(|cut| cut.index))),
         };
         let replay = self.restore_entry(cut.index)?;
-        // Where the log has a gap, only the full backup after it shows that a clock was ahead.
+        // The restored state must hold no write stamped after `time`, which a clock that was ahead can cause.
+        // The log before the full backup may have gaps, so also check the times of its revisions.
         let v3 = replay.state.v3();
         let first = timeline.first_revision_around(time).unwrap_or(0).max(v3.compact_revision());
         let mut unseen = (first..replay.base.revision().unwrap_or(0)).map(|before| before + 1);

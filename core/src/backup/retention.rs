@@ -1,5 +1,14 @@
 //! Which files of its own history a leader may delete.
 //!
+//! A *history* is a cluster's log since a bootstrap, a restore or `--force-new-cluster`. A history has one
+//! *branch*, or several if its log has diverged, as after a start from an old copy of a disk. A *piece* is a
+//! backup file: a full backup, or a run of log entries. A *series* is a chain of pieces without gaps.
+//!
+//! A *note* is an empty file whose name records a fact about a series. The *label* note names its branch. A
+//! *heartbeat* note has a leader's applied index and its *uptime*: how long it has led. The *window* is the
+//! recent period in which every point stays restorable. The *floor* note names the entry at which the window
+//! starts.
+//!
 //! A wall clock can only make retention keep more. Ages come from heartbeats, which count the time that
 //! each leader has led on its monotonic clock. Terms do not overlap, so their sum never exceeds the
 //! time that has really passed, whichever heartbeats are lost.
@@ -54,7 +63,8 @@ pub(super) struct Plan {
     /// New floor notes. They are stored before anything is deleted, so that no deletion is mistaken for a
     /// loss.
     pub(super) floors: Vec<Note>,
-    /// The notes that full backups before a floor do not have yet.
+    /// New `Fact::Kept` notes for the full backups that stay although they precede a floor. They make the
+    /// loss of such a backup detectable.
     pub(super) kept_notes: Vec<Note>,
     /// The notes of lost full backups that retention would have deleted by now.
     pub(super) expired_losses: Vec<Note>,
@@ -86,7 +96,7 @@ impl Ages {
         Self(all)
     }
 
-    /// Adds the time from the last heartbeat until a leader has this uptime.
+    /// Increases all ages by the time from the last heartbeat until the leader of `term` reached `uptime`.
     fn advance_to(&mut self, term: Term, uptime: u64) {
         let Some((last, ..)) = self.0.last().filter(|(last, ..)| last.term <= term) else { return };
         let counted = if last.term == term { last.uptime } else { 0 };
@@ -114,8 +124,11 @@ impl Ages {
         })
     }
 
-    /// The heartbeats that neither date a kept full backup, nor end a term or a series since the
-    /// oldest one. The last two stay, so that a listing which overlaps with the deletion sees one.
+    /// The heartbeats that may be deleted.
+    ///
+    /// A heartbeat stays if it gives the age of a kept full backup. From the oldest such heartbeat on, the
+    /// last one of each term and series stays too. So do the newest two, so that a listing made during the
+    /// deletion sees at least one.
     fn unneeded(&self, kept: &BTreeSet<Piece>) -> impl Iterator<Item = Note> {
         let indices = kept.iter().flat_map(|full| [full.end.index, after(full)]);
         let dating = BTreeSet::from_iter(indices.filter_map(|index| self.first_with(index)));
@@ -128,8 +141,8 @@ impl Ages {
         })
     }
 
-    /// The first full backup of each calendar period. A period also ends when its time has run out,
-    /// whatever the clock says.
+    /// The first full backup of each calendar period. A period also ends once `period` has passed in
+    /// monotonic time, in case the wall clock stands still or goes back.
     fn first_of_each(&self, fulls: &[Piece], period: Duration) -> Vec<Piece> {
         let number =
             |full: &Piece| full.taken().map(|it| it.0.div_euclid(period.as_nanos() as i64));
@@ -149,7 +162,7 @@ impl Ages {
         let newest = firsts.split_off(firsts.len().saturating_sub(count));
         let lifetime = period.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX));
         firsts.retain(|full| self.of_entry(after(full)) < lifetime);
-        // An idle cluster stores the same state again and again.
+        // An idle cluster stores the same state repeatedly. Of the older copies, keep at most the newest.
         firsts.reverse();
         firsts.dedup_by_key(|full| full.end);
         firsts.retain(|full| newest.iter().all(|newer| newer.end != full.end));
@@ -165,7 +178,7 @@ fn after(full: &Piece) -> Index {
 /// What retention knows of one branch.
 pub(super) struct Planner<'a> {
     pub(super) catalog: &'a Catalog,
-    /// The same without the pieces that have failed a check. Only these replace others.
+    /// `catalog` without the pieces that have failed a check. Only an intact piece can make others obsolete.
     pub(super) intact: &'a Catalog,
     /// The series that the leader writes to.
     pub(super) current: Series,
@@ -233,7 +246,9 @@ impl Planner<'_> {
         lost.iter().filter(|full| !due.contains(full)).map(Note::keeping).collect()
     }
 
-    /// `base` is the full backup that the window starts with, once there is one of that age. An
+    /// Adds to `plan` which pieces of `series` stay and which are deleted.
+    ///
+    /// `base` is the full backup that the window starts with, or None if none is old enough yet. An
     /// unfinished upload that ends before `settled` has been abandoned.
     fn plan_pieces(
         &self,
@@ -244,7 +259,8 @@ impl Planner<'_> {
         plan: &mut Plan,
     ) {
         let (catalog, end) = (self.catalog, self.catalog.extent(series).index);
-        // After a gap in its log, the leader may have begun a series with the very state of `base`.
+        // A series that ends exactly at `base` can be obsolete too: after a gap in its WAL, the leader may
+        // have begun the next series with a full backup of that same state.
         let is_replaced_by = |base: &Piece| {
             end < base.end.index || end == base.end.index && end <= self.stored_until
         };
@@ -281,7 +297,8 @@ impl Planner<'_> {
             false => plan.obsolete.extend(fulls.chain(logs)),
         }
         let before = |limit| move |it: &&Piece| it.series == series && it.end.index < limit;
-        // An unmarked full backup may only have lost its marker, and be the only base for the log after it.
+        // A full backup without its `.verified` marker may be intact and only have lost the marker. Keep it
+        // if the log after it cannot be restored from another full backup.
         let spans = self.intact.spans(series);
         let is_spare = |full: &&Piece| {
             let index = full.end.index;

@@ -1,4 +1,7 @@
-//! What a driver provides: a flat set of files, and the keys that pieces are encrypted with.
+//! The interface to a backup target, which the server and the simulator implement: a flat set of files, and
+//! the keys that pieces are encrypted with.
+//!
+//! A *piece* is a backup file: a full backup, or a run of log entries.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -22,9 +25,9 @@ pub type Parts<'a> = &'a mut dyn FnMut() -> Result<Bytes, String>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fault {
-    /// The target has answered that it does not exist.
+    /// The target has responded that the file does not exist.
     Missing,
-    /// It was read, and is not what it should be.
+    /// The file was read, and its content is invalid.
     Damaged(String),
     /// The file is encrypted with a key that is not available.
     Locked(String),
@@ -64,8 +67,8 @@ impl KeyRing {
         Self { current: Some(KeyId::of(current)), known, can_decrypt, has_offline_key: false }
     }
 
-    /// Says whether the file holds only the public half of some key. A piece that cannot be decrypted
-    /// is then expected, and no loss.
+    /// Sets whether the key file holds only the public half of some key. If so, a piece that cannot be
+    /// decrypted is expected, and is not reported as lost.
     #[must_use]
     pub fn with_offline_key(self, has_offline_key: bool) -> Self {
         Self { has_offline_key, ..self }

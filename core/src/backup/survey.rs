@@ -1,5 +1,11 @@
 //! What a member reads in the target before it backs up: as a new leader, and as a follower that checks
 //! whether it could.
+//!
+//! A *piece* is a backup file: a full backup, or a run of log entries. A *series* is a chain of pieces
+//! without gaps. A *history* is a cluster's log since a bootstrap, a restore or `--force-new-cluster`. A
+//! history has one *branch*, or several if its log has diverged, as after a start from an old copy of a disk.
+//! The *label* file of a series names its branch. A *heartbeat* is a file in which a leader records that the
+//! series was complete at some time.
 
 use alloc::format;
 use alloc::string::String;
@@ -38,21 +44,24 @@ pub(crate) struct Candidate {
     pub(crate) extent: Extent,
     /// The end of its last piece, which is compared with the leader's log.
     pub(crate) end: Option<Point>,
-    /// Where its log continues, and its newest full backup. None if it is broken.
+    /// The point that the next log piece must follow, and the newest full backup. None if a missing or
+    /// damaged piece keeps the series from being continued.
     pub(crate) tip: Option<(Point, Piece)>,
     /// The key that it was last encrypted with.
     pub(crate) key: Option<KeyId>,
     /// Its newest full backup may have an earlier key, because a leader has stopped during a rotation.
     pub(crate) may_lack_full_with_key: bool,
-    /// The times of the last heartbeat before its last term, of the start of that term, and of its end.
+    /// Three times, for `jump_to`: the last heartbeat before the branch's last term, the start of that term,
+    /// and that term's last heartbeat.
     times: Option<[WallTime; 3]>,
 }
 
 impl Candidate {
     /// The range of unreliable times, if the last leader's clock was later than `now`.
     ///
-    /// If it was later for that whole term, it jumped ahead during a restart, when no member could notice, so
-    /// the range starts earlier.
+    /// If even the start of that leader's term is later than `now`, its clock jumped ahead before the term,
+    /// during a restart when no member could notice. The range then starts at the last heartbeat of an
+    /// earlier term, if that precedes `now`.
     pub(crate) fn jump_to(&self, now: WallTime) -> Option<Jump> {
         let [before, first, to] = self.times.filter(|[.., last]| *last > now + CLOCK_TOLERANCE)?;
         Some(Jump { from: if now < first { before.min(now) } else { now }, to })
@@ -67,7 +76,10 @@ fn last_times(catalog: &Catalog, group: &Group) -> Option<[WallTime; 3]> {
     Some([before.map_or(start, |heartbeat| heartbeat.time), start, last.time])
 }
 
-/// `creates` is false once the cluster has used the target: a missing directory may be an unmounted share.
+/// Lists the target, and finds the series that a new leader might continue.
+///
+/// `creates` allows creating the directory. It is false once the cluster has used the target, because a
+/// missing directory may then be an unmounted share.
 pub(super) fn survey(
     store: &mut dyn Store,
     keys: KeyRing,
@@ -128,7 +140,8 @@ fn candidate(
     let pieces = catalog.unmarked.iter().filter(|piece| piece.series == series);
     let end = pieces.chain(catalog.pieces_of(series).last()).map(|piece| piece.end).max();
     let tip = tip.map(|piece| piece.end).zip(catalog.fulls(series).next_back().copied());
-    // Retention keeps the first heartbeat that includes a full backup's last entry.
+    // A full backup's name does not identify its key, but heartbeats do. Retention keeps the first heartbeat
+    // that includes the backup's last entry, so a key change since then is visible.
     let may_lack_full_with_key = tip.is_some_and(|(_, full)| {
         let mut heartbeats = group.series.iter().flat_map(|it| catalog.heartbeats(*it));
         heartbeats.any(|it| it.applied >= full.end.index && it.key.is_some() && it.key != key)
@@ -182,8 +195,10 @@ pub(super) fn probe(
     read
 }
 
-/// Only a heartbeat shows that the leader of a term has written here. A member that stops may store
-/// entries of its successor's term.
+/// Whether the target shows that `branch` has reached `extent`.
+///
+/// The term is taken from heartbeats, not from pieces. A former leader that shuts down may upload entries of
+/// its successor's term, so a piece does not prove that the successor writes to this target.
 fn has_stored(catalog: &Catalog, (branch, extent): (Branch, Extent)) -> bool {
     let reach = |group: &Group| {
         let last = group.series.iter().flat_map(|series| catalog.heartbeats(*series)).max();

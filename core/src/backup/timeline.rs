@@ -1,4 +1,8 @@
-//! The pieces of one history in the order of its log, and the entry that a time stands for.
+//! Orders the pieces of one history by log index, and finds the entry to restore for a given time.
+//!
+//! A *history* is a cluster's log since a bootstrap, a restore or `--force-new-cluster`. A *piece* is a
+//! backup file: a full backup, or a run of log entries. A *series* is a chain of pieces without gaps. A
+//! *heartbeat* is a file in which a leader records that the series was complete at some time.
 
 use alloc::vec::Vec;
 
@@ -26,11 +30,12 @@ pub(super) struct Timeline {
     pub(super) last: Index,
 }
 
-/// An entry that is not later than some time, while the next one is later or unknown.
+/// Where a restore to some time could stop: an entry stamped at or before that time, whose successor is
+/// stamped later or is not in the backup.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cut {
     pub(super) index: Index,
-    /// False if unknown entries could precede that time.
+    /// False if entries that the backup lacks could also precede that time.
     pub(super) is_certain: bool,
 }
 
@@ -73,7 +78,8 @@ impl Timeline {
         self.after(index).iter().filter_map(|piece| Some((piece.log_start()?, piece)))
     }
 
-    /// Whether the unbroken log after a full backup is long enough for a revision. An entry adds at most one.
+    /// Whether the gapless log after `full` has enough entries to reach `revision`. An entry adds at most one
+    /// revision.
     pub(super) fn may_lead_to(&self, full: &Piece, revision: i64) -> bool {
         let start = full.end.index;
         let end = self
@@ -83,7 +89,8 @@ impl Timeline {
             .is_some_and(|first| first.saturating_add_unsigned(end.0 - start.0) >= revision)
     }
 
-    /// The revision from which on the timestamps decide what a time stands for.
+    /// The revision of the oldest full backup among the pieces that are searched for `time`. The timestamps
+    /// of earlier revisions are ignored.
     pub(super) fn first_revision_around(&self, time: WallTime) -> Option<i64> {
         self.around(time).iter().find_map(Piece::revision)
     }
@@ -115,14 +122,15 @@ impl Timeline {
         self.pieces.last().map(|piece| self.idle_until(piece.end)).max(heartbeat)
     }
 
-    /// The pieces among which a time is looked for. The clock of an old daily backup does not matter
-    /// for a time within the window.
+    /// The pieces in which `time` is searched: those from `floor` on if they reach back to `time`, and
+    /// otherwise all. So a wrong clock in an old daily backup cannot affect a recent time.
     fn around(&self, time: WallTime) -> &[Piece] {
         let window = &self.pieces[self.pieces.partition_point(|it| it.end.index < self.floor)..];
         if window.iter().any(|piece| piece.start_time() <= time) { window } else { &self.pieces }
     }
 
-    /// Whether a leader has noted a jump over this time, or the pieces go back across it.
+    /// Whether a leader has recorded a clock jump over `time`, or the timestamps of successive pieces go
+    /// backwards across it.
     pub(super) fn jumps_around(&self, time: WallTime) -> bool {
         let stamped = self.around(time).iter().filter(|piece| piece.end.time.0 > 0);
         self.jumps.iter().any(|jump| (jump.from..=jump.to).contains(&time))

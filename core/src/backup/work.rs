@@ -1,4 +1,8 @@
 //! Performs a member's backup tasks on a [`Store`]. The server and the simulator both call [`perform`].
+//!
+//! A *piece* is a backup file: a full backup, or a run of log entries. A *series* is a chain of pieces
+//! without gaps. A *note* is an empty file whose name records a fact about a series. The *label* note names
+//! its *branch*: the line of log entries that one cluster has written.
 
 use alloc::boxed::Box;
 use alloc::format;
@@ -25,7 +29,8 @@ pub struct Work(pub(crate) Step);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Performed(pub(crate) Outcome);
 
-/// Each step that writes names the key that the leader has accepted.
+/// A backup task. `key` is the encryption key that the leader has checked. If the key file has another one by
+/// now, the step writes nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     Survey {
@@ -79,7 +84,7 @@ pub(crate) enum Outcome {
     Audited(Box<Audited>),
     /// The size of the piece, or why it cannot be restored.
     Verified(Piece, Result<u64, String>),
-    /// Another piece of the branch has other entries than this one.
+    /// This piece and another one of its branch have different entries at the same index.
     Mixed(Piece),
     /// The key file has another key now. Nothing was written.
     KeyChanged,

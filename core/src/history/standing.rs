@@ -1,5 +1,9 @@
 //! Which members belong to one history, and may therefore exchange entries, votes and state.
 //!
+//! A *history* is a cluster's log since a bootstrap, a restore or `--force-new-cluster`. Its first leader
+//! generates a random *cluster key* and commits it to the log. A member *has a history* once it has applied
+//! that key. An *initial member* is one that the cluster was bootstrapped or restored with.
+//!
 //! Each member states its [`Standing`] in the peer handshake.
 //!
 //! | one member | the other | may talk |
@@ -12,10 +16,10 @@
 //! | the same | initial member | if that began empty, and has not proposed a key of its own |
 //! | joins or repairs itself | any | yes: it has nothing to lose |
 //!
-//! The fourth row excludes a host that was left out of a restore. The restored members ignore it, so it
-//! cannot win their first election, and it has no quorum alone. A host that is restored late confirms the new
-//! history once that has a quorum, or when the operator names it. The members that committed the key have it
-//! in their logs, so they never wait for each other.
+//! The rule for restored members excludes a host that was left out of a restore. The restored members ignore
+//! that host, so it cannot win their first election, and it has no quorum alone. A host that is restored late
+//! *confirms* (accepts) the new history once a quorum reports it, or when the operator names it. The members
+//! that committed the key have it in their logs, so they need no confirmation and never wait for each other.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -147,7 +151,8 @@ pub enum Conflict {
     Separate,
     /// One was started with `--force-new-cluster`.
     Forked,
-    /// One was restored, and no quorum has reported the history of the other. That may still happen.
+    /// One member was restored and has no history yet, and no quorum has reported the other member's history
+    /// to it. The conflict ends if a quorum does.
     Unconfirmed,
 }
 
@@ -187,8 +192,8 @@ impl Standing {
             (Member { .. }, Initial { .. }) => other.conflict(self),
             (Initial { proposed, .. }, Member { root, .. }) if proposed == Some(root) => None,
             (Initial { foundation, proposed, confirmed }, Member { root, .. }) => {
-                // A key that names no foundation may be that of the cluster which a restore replaces.
-                // Its log must never be applied to the restored state.
+                // A key that names no foundation counts as having begun empty. It may belong to the old
+                // cluster that a restore replaces, whose log must never be applied to the restored state.
                 let began_otherwise =
                     root.beginning.map_or(Foundation::EMPTY, |(it, _)| it) != foundation;
                 if began_otherwise || proposed.is_some_and(|proposed| proposed.excludes(root)) {

@@ -108,7 +108,7 @@ impl Candidate {
         match *message {
             Message::Vote { term, pre: true, granted: true } if term <= state.term() => Next::Stay,
             Message::Vote { pre: true, granted, .. } if self.is_pre() => {
-                // An earlier refusal may belong to the previous pre-vote of this term.
+                // A grant overrides a refusal, which may have been for an earlier pre-vote in this term.
                 *self.pre_votes.entry(from).or_default() |= granted;
                 self.outcome(state)
             }

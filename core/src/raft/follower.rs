@@ -330,8 +330,8 @@ impl Follower {
         }
         configuration.check();
         if state.log.term(at.index) == Some(at.term) {
-            // The log contains the snapshot's last entry, so committing up to it is enough. Only a
-            // fenced member needs the snapshot, to replace its diverged state.
+            // The log contains the snapshot's last entry, so committing up to it is enough. Only a member
+            // whose state has diverged from the quorum's (`fenced_at`) needs the snapshot.
             state.verified = state.verified.max(at.index);
             state.commit(at.index);
             let heals = state.fenced_at.take().is_some();

@@ -166,7 +166,8 @@ pub enum Notice {
     Repaired,
     /// A member that repairs itself has found no leader for a while.
     RepairStalled,
-    /// A diverged member cannot set its own state aside, so it does not install the leader's snapshot.
+    /// A diverged member cannot save a copy of its own state, so it does not replace that state with the
+    /// leader's snapshot.
     RepairBlocked {
         /// A short explanation for the log.
         reason: &'static str,
@@ -178,7 +179,8 @@ pub enum Notice {
 pub enum Refused {
     /// Only a leader takes proposals.
     NotLeader,
-    /// The leader is transferring leadership, or is about to because it was removed or fenced.
+    /// The leader is transferring leadership, or is about to because it was removed or its state has
+    /// diverged.
     Transferring,
     /// Too many bytes wait to be committed.
     Overloaded,
@@ -207,8 +209,8 @@ pub struct Output {
     /// Followers that need entries from disk: from this index, about this many bytes. Answered
     /// by [`Raft::entries_read`](super::Raft::entries_read).
     pub disk_reads: Vec<(MemberId, Index, usize)>,
-    /// Followers that are behind the log's base and need a snapshot. Answered by chunks on
-    /// the bulk lane and [`Raft::snapshot_sent`](super::Raft::snapshot_sent).
+    /// Followers that need a snapshot, because their next entry is compacted. The replica sends the chunks,
+    /// and then calls [`Raft::snapshot_sent`](super::Raft::snapshot_sent).
     pub snapshots: Vec<MemberId>,
     /// Chunks of a snapshot from the present leader, checked for term and sender only.
     pub chunks: Vec<(MemberId, SnapshotChunk)>,

@@ -305,8 +305,10 @@ impl Leader {
         }
     }
 
-    /// Whether a follower's request confirms this leader by itself. Both were in this term after the
-    /// read began, so if they are a quorum, no later leader had been elected by then.
+    /// Whether a follower's `ReadIndex` request can be answered without a heartbeat round.
+    ///
+    /// The request shows that the follower and this leader were both in this term after the read began. If
+    /// the two are a quorum, no later leader had been elected by then.
     fn is_quorum_with(&self, state: &Common, follower: MemberId) -> bool {
         let configuration = &state.configuration;
         quorum::majority(configuration.voters.len()) <= 2
@@ -402,8 +404,8 @@ impl Leader {
         self.advance_commit(state);
     }
 
-    /// At the end of a turn, starts a heartbeat round for new reads and replicates new entries. A
-    /// removed leader begins to step down.
+    /// At the end of an event-loop iteration, starts a heartbeat round for new reads and replicates new
+    /// entries. A removed leader begins to step down.
     pub(super) fn flush(&mut self, state: &mut Common, now: Instant, out: &mut Output) -> Next {
         if !state.configuration.is_voter(state.id()) && self.leaving.is_none() {
             self.round += 1;

@@ -1,4 +1,7 @@
 //! One member's consensus state, and the methods that drive it.
+//!
+//! A *turn* is one event-loop iteration. A *ticket* identifies one WAL write. A *checkpoint* is a Raft
+//! snapshot on disk. The log's *base* is the last compacted entry.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -483,8 +486,10 @@ impl Raft {
     }
 
     /// Keeps a joining member from campaigning until its log has an entry of a later term than `initial`.
-    /// The entries of that term add the initial members one by one, so a prefix of them is a configuration
-    /// that never existed. An initial member that joins late could be its only voter.
+    ///
+    /// The entries of term `initial` add the initial members one by one, so a prefix of them gives a
+    /// configuration that never existed. An initial member that joins late could be the only voter in such a
+    /// prefix, and elect itself.
     pub(crate) fn campaign_only_after(&mut self, initial: Term) {
         self.state.campaigns_after = Some(initial);
     }

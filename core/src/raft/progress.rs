@@ -77,8 +77,8 @@ pub(super) struct Progress {
     /// It was sent a snapshot in this term. It cannot campaign until it has loaded that.
     pub(super) was_sent_snapshot: bool,
     flow: Flow,
-    /// It has reconnected in this term. An acknowledgement does not clear this, because one from before
-    /// a restart may arrive late.
+    /// The follower has reconnected in this term, so it may have restarted and lost entries. An
+    /// acknowledgement does not clear this, because one from before the restart may arrive late.
     returned: bool,
     /// For how many heartbeats the probes have had no response.
     unanswered_beats: u64,
@@ -245,7 +245,8 @@ impl Progress {
         }
     }
 
-    /// Shortens the back-off of a probe for which no empty append can substitute.
+    /// Caps the probe interval at `DISK_PROBE_BEATS_MAX`. Used when no empty append can be sent between
+    /// probes, because the term of the preceding entry is only on disk.
     pub(super) fn limit_back_off(&mut self) {
         if self.unanswered_beats.is_multiple_of(DISK_PROBE_BEATS_MAX) {
             self.flow = Flow::Probe { paused: false };

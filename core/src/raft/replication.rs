@@ -137,7 +137,8 @@ fn position(entry: &Entry) -> Position {
 pub(super) fn inquire(state: &Common, to: MemberId, progress: &mut Progress, out: &mut Output) {
     let prev_index = progress.next_index.previous();
     match state.log.term(prev_index) {
-        // Only the disk has that term, so the probe must be repeated in full.
+        // An empty append needs the term of `prev_index`, which is only on disk. Repeat the probe that reads
+        // from disk instead.
         None if progress.is_probing() => progress.limit_back_off(),
         None => progress.lost(),
         Some(prev_term) => {

@@ -113,7 +113,7 @@ impl Role {
         }
     }
 
-    /// Does the work that the role batches until the end of a turn.
+    /// Does the work that the role batches until the end of an event-loop iteration.
     pub(super) fn flush(&mut self, state: &mut Common, now: Instant, out: &mut Output) -> Next {
         match self {
             Self::Follower(follower) => {
@@ -147,7 +147,8 @@ impl Role {
     pub(super) fn on_configuration(&mut self, state: &mut Common) {
         match self {
             Self::Leader(leader) => leader.reconfigure(state),
-            // A member that catches up can pass a configuration in which it was the only voter.
+            // A sole voter campaigns at once, unless more changes are pending: a member that catches up may
+            // be replaying an old configuration in which it was the only voter.
             Self::Follower(follower)
                 if state.configuration.is_sole_voter(state.id())
                     && state.log.first_change().is_none() =>

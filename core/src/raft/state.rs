@@ -15,7 +15,8 @@ use crate::plant::Bug;
 use crate::random::Random;
 use crate::time::{Duration, Instant};
 
-/// `tail_bytes_max` divided by this is the reserve of fully replicated entries: see [`Common::evict`].
+/// Entries that all followers have may stay in memory up to `tail_bytes_max` divided by this: see
+/// [`Common::evict`].
 const RESERVE_PART: usize = 16;
 /// Elections allow for a WAL write of at most this many election timeouts.
 const SYNC_TIMEOUTS_MAX: u32 = 10;
@@ -57,11 +58,13 @@ pub(super) struct Common {
     pub(super) leapt_at: Option<Instant>,
     /// See [`Raft::campaign_only_after`](super::Raft::campaign_only_after).
     pub(super) campaigns_after: Option<Term>,
-    /// A leader has committed another entry than this member, which exits once it has recorded that.
+    /// A leader and this member have committed different entries at the same index. This member exits once it
+    /// has recorded the conflict on disk.
     pub(super) is_overruled: bool,
     /// This member was removed from the cluster.
     pub(super) is_removed: bool,
-    /// The last term in which this member has heard a leader. Zero once it has withdrawn a pre-vote.
+    /// The last term in which this member has heard a leader. It identifies the first election after that
+    /// leader is lost. Reset to zero when this member abandons its pre-vote for another candidate.
     pub(super) followed_in: Term,
     /// The peers that have reported, on their present connection, that they have lost nothing.
     pub(super) intact_peers: BTreeSet<MemberId>,
@@ -127,7 +130,8 @@ impl Common {
     /// A random election timeout, normally between one and two times the base, which makes split votes
     /// rare (Raft paper, 5.2).
     ///
-    /// A fenced member waits longer, because as the leader it could only transfer leadership.
+    /// A fenced member (one whose state has diverged) waits longer, because as the leader it could only
+    /// transfer leadership.
     pub(super) fn election_timeout(&mut self) -> Duration {
         let base = self.options.election_timeout;
         // Without pre-vote, a campaign is invisible until its term is durable. Members whose timeouts
@@ -138,8 +142,8 @@ impl Common {
         base + courtesy + Duration::from_nanos(1 + self.random.below(nanoseconds))
     }
 
-    /// The time of the latest WAL write if it matters to an election, and otherwise zero. It is
-    /// limited, so that a disk that hung once does not keep its member from campaigning.
+    /// The duration of the latest WAL write, or zero if it is below a quarter of the election timeout. It is
+    /// capped, so that a disk that hung once does not keep its member from campaigning.
     pub(super) fn slow_sync_time(&self) -> Duration {
         let (took, base) = (self.writes.sync_time(), self.options.election_timeout);
         if took < base / 4 { Duration::ZERO } else { took.min(base * SYNC_TIMEOUTS_MAX) }
@@ -227,8 +231,9 @@ impl Common {
     /// later entry of a newer term, and a candidate may hold a conflicting entry of a term between the
     /// two.
     ///
-    /// An older term suffices if this log has the candidate's last entry, because the two logs are then equal
-    /// up to it. A leader can crash after it has sent an entry, and before it has synced it.
+    /// A candidate whose last term is older is also accepted if this log has the candidate's last entry,
+    /// because the two logs are then equal up to it. This happens when a leader crashes after it has sent an
+    /// entry, but before it has synced that entry itself.
     pub(super) fn accepts_candidate(&self, theirs: Position) -> bool {
         let last = self.log.last();
         if !self.is_removed {

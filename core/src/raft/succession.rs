@@ -17,7 +17,8 @@ use crate::identity::MemberId;
 use crate::time::{Duration, Instant};
 
 impl Common {
-    /// Without pre-vote, an early campaign would depose a leader that the others still hear.
+    /// Whether this member campaigns in ID order instead of at a random time. That needs pre-vote: without
+    /// it, an early campaign would depose a leader that the others still hear.
     fn campaigns_in_order(&self) -> bool {
         self.options.pre_vote && self.options.check_quorum && self.fenced_at.is_none()
     }
@@ -54,7 +55,8 @@ impl Raft {
         }
     }
 
-    /// The leader's removal is applied and its connections are closed, so no order to campaign can arrive.
+    /// Schedules an early campaign after the leader's removal is applied. The connections to the leader are
+    /// closed by then, so its `TimeoutNow` cannot arrive.
     pub(crate) fn leader_removed(&mut self, now: Instant, leader: MemberId) {
         let interval = self.state.options.heartbeat_interval;
         // Without pre-vote there is only one try, so the others get time to apply the removal.
@@ -101,8 +103,10 @@ impl Raft {
         }
     }
 
-    /// Resigns in favour of a voter that this leader's entries do not reach, so that a transfer could
-    /// never complete. This member has the newest log, and therefore sits out the next election.
+    /// Steps down and asks `successor` to campaign. Used when this leader's entries do not reach that voter,
+    /// so that a normal transfer could never complete.
+    ///
+    /// This member delays its own next campaign, because with the newest log it could win again.
     pub(crate) fn resign_to(&mut self, now: Instant, successor: MemberId, out: &mut Output) {
         assert!(matches!(self.role, Role::Leader(_)), "only a leader resigns");
         let (term, reason) = (self.state.term(), "its entries do not reach a quorum");

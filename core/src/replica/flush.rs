@@ -1,4 +1,5 @@
-//! The end of a turn: submits new entries, applies committed ones, and answers reads and watches.
+//! The end of a turn (one event-loop iteration): submits new entries, applies committed ones, and answers
+//! reads and watches.
 
 use alloc::vec::Vec;
 
@@ -83,7 +84,7 @@ impl Replica {
         self.answer_renewals(effects);
     }
 
-    /// Hands Raft's batch to the log lane.
+    /// Queues Raft's batch for writing to the WAL.
     fn submit(&mut self, effects: &mut Effects) {
         if let Some(batch) = self.raft.flush(self.now.monotonic, &mut self.out) {
             let ticket = self.storage.submit(batch, effects);

@@ -1,4 +1,8 @@
 //! The replica's interface: all of its inputs and effects.
+//!
+//! The *driver* (the server or the simulator) does all I/O, in event-loop iterations called *turns*. A *lane*
+//! is one of its two disk queues, and a *ticket* numbers a batch in a lane. An *incarnation* numbers one
+//! start of a member.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -147,7 +151,8 @@ pub enum Message {
     },
     /// The sender's periodic report about itself.
     Report(super::Report),
-    /// The sender's state shows that the receiver has published itself, most recently in this incarnation.
+    /// The sender's state shows that the receiver has published its name and client URLs, most recently in
+    /// this incarnation.
     ///
     /// Sent before every election message, so that a member that starts with an empty disk learns that it has
     /// run before.
@@ -170,7 +175,7 @@ pub enum Message {
     },
     /// Whether the sender is ready to finalize an upgrade. Sent only to peers that support level 3.
     Readiness(super::Readiness),
-    /// The sender's part in the backup. Sent only to peers that support level 3.
+    /// The sender's backup status. Sent only to peers that support format level 3.
     Backup(Box<backup::Report>),
     /// The sender waits for an import to begin. A peer that supports only level 2 skips it.
     ImportPending,
@@ -316,7 +321,7 @@ pub enum StopReason {
     /// The cluster and this member have committed different entries at this index, because too many members
     /// have lost acknowledged entries.
     Overruled(raft::Index),
-    /// It was started to import, but its cluster has data of its own.
+    /// The member was started with `--import-from`, but its cluster already has data of its own.
     ImportTooLate,
 }
 

@@ -6,7 +6,8 @@ use super::RequestId;
 
 #[derive(Default)]
 pub(super) struct LongReads {
-    /// The driver names a read's client only after the read has begun.
+    /// The client of each pending read. It is None at first, because the driver names the client only after
+    /// the read has begun.
     clients: BTreeMap<RequestId, Option<u64>>,
     by_client: BTreeMap<u64, BTreeSet<RequestId>>,
 }

@@ -1,5 +1,8 @@
 //! Drives the state machine: applies committed entries, collects their outcomes, and runs long work in
 //! slices.
+//!
+//! A *turn* is one event-loop iteration, and a *slice* is the part of a long operation that runs in one turn.
+//! A *placeholder* is a state without keys, used while a received snapshot is loaded.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -93,7 +96,8 @@ pub struct Operation {
 }
 
 impl Machine {
-    /// `recovered` is the last entry on disk that may have changed the state, and the newest term.
+    /// `recovered` combines the index of the last entry on disk that may have changed the state with the
+    /// member's newest term.
     pub(super) fn new(state: State, applied: Position, recovered: Position) -> Self {
         let caught_up = applied.index >= recovered.index;
         Self {
@@ -222,7 +226,8 @@ impl Machine {
             let applied = self.state.apply(&entry).map_err(|_| next)?;
             bytes += entry.payload.len() + applied.outcome.quoted_bytes();
             directories += applied.directories;
-            // A new leader inherits the leases of earlier terms, also those that it applies only now.
+            // Forget lease changes of earlier terms. A new leader must treat those leases as inherited, not
+            // as just granted, even if it applies their grants only now.
             if entry.term != self.applied.term {
                 self.changed_leases.clear();
             }

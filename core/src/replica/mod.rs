@@ -266,8 +266,8 @@ impl Replica {
         self.machine.take_new_work()
     }
 
-    /// Names the client of such a request. Clients get equal shares of the slices, and all requests
-    /// without one count as one client.
+    /// Names the client of a request that `take_new_work` returned. Clients get equal shares of the slices,
+    /// and all requests without a named client count as one client.
     pub fn assign_work(&mut self, request: RequestId, client: u64) {
         self.machine.assign_work(request, client);
     }
@@ -312,11 +312,14 @@ impl Replica {
         self.machine.state_mut().v3_mut().note_freed(bytes);
     }
 
-    /// A frozen leader expires, compacts, imports and backs up nothing. This preserves the data of a member
-    /// that serves no clients, since they cannot renew their leases.
+    /// Freezes or unfreezes this member. A frozen leader does not expire, compact, import or back up
+    /// anything.
+    ///
+    /// This preserves the data of a member that refuses clients, since they cannot renew their leases.
     pub fn freeze(&mut self, is_frozen: bool) {
         if core::mem::replace(&mut self.is_frozen, is_frozen) && !is_frozen {
-            // A removal by the other history no longer counts. A real one is reported again.
+            // Forget reports of this member's removal, which may have come from a cluster that split off with
+            // `--force-new-cluster`. The peers will report a real removal again.
             self.farewells = Farewells::default();
         }
     }
@@ -488,8 +491,8 @@ impl Replica {
         }
     }
 
-    /// Installs a received snapshot that was read back from disk. Its placeholder becomes the state, unless
-    /// the log has overtaken the snapshot in the meantime.
+    /// Installs a received snapshot that was read back from disk, unless the log has overtaken it in the
+    /// meantime. A placeholder without keys serves as the state until the file is loaded.
     fn install(&mut self, installed: Installed, effects: &mut Effects) {
         let configuration = installed.placeholder.configuration();
         let heals = self.raft.fenced_at().is_some();

@@ -37,7 +37,9 @@ impl Replica {
         }
         for (from, chunk) in out.chunks.drain(..) {
             if self.storage.outvoted.is_at_limit(&self.raft) {
-                // Without a response, the leader sends only one window per timeout.
+                // This member must save its diverged state before replacing it, but has too many saved
+                // states. Ignore the chunk: without a response, the leader resends only a few chunks per
+                // timeout.
                 continue;
             }
             let snapshot = chunk.snapshot;

@@ -96,9 +96,9 @@ impl Leader {
 
     /// The voter that should take over because this member's disk has stalled, if there is one.
     ///
-    /// The stall must exceed twice that voter's latency by an election timeout, so that equally slow
-    /// disks never pass the leadership around. And the other voters must be a quorum: this member's
-    /// vote waits for its disk.
+    /// The stall must exceed twice that voter's latency by an election timeout, so that equally slow disks
+    /// never pass the leadership around. The other reachable voters must also be a quorum by themselves,
+    /// because this member cannot vote until its disk has stored the vote.
     pub(super) fn faster_voter(&self, state: &Common, now: Instant) -> Option<MemberId> {
         let excess = state.writes.stalled_for(now).checked_sub(state.options.election_timeout)?;
         if Bug::ResignWithoutBetter.is_planted() {

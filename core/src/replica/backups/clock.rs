@@ -15,13 +15,16 @@ pub(super) fn repeated_times(start: Point, entries: &[Entry]) -> Option<Jump> {
     steps.filter(|step| step.from < step.to).reduce(Jump::join)
 }
 
-/// Compares the leader's wall clock with the monotonic one, and with the stamps of commands. Those
-/// follow a corrected clock only slowly while v2 keys have a TTL.
+/// Compares the leader's wall clock with its monotonic clock, and with the timestamps of commands.
+///
+/// The timestamps can differ from the wall clock: while v2 keys have a TTL, they follow a clock correction
+/// only gradually.
 #[derive(Default)]
 pub(super) struct ClockWatch {
     /// The last reading of a leader's wall clock.
     last: Option<Now>,
-    /// The unreliable time range that is not yet recorded in the target. `noted` is the last one that is.
+    /// The unreliable time range that is not yet recorded in the backup target. `noted` is the range that was
+    /// recorded last.
     unnoted: Option<Jump>,
     noted: Option<Jump>,
 }

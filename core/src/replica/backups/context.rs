@@ -30,11 +30,11 @@ pub(super) fn patience(policy: &Policy) -> Duration {
     check_interval(policy) + RETRY_MAX
 }
 
-/// See the module.
+/// What the backup schedule borrows from the replica for one call.
 pub(super) struct Context<'a> {
     pub(super) now: Now,
     pub(super) member: MemberId,
-    /// Always has a cluster key.
+    /// The applied state. It always has a cluster key, because backups do not start before that is applied.
     pub(super) state: &'a State,
     pub(super) applied: Index,
     pub(super) policy: &'a Policy,

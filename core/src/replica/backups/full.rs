@@ -1,4 +1,7 @@
 //! Uploads a full backup when one is due.
+//!
+//! A full backup is a copy of a checkpoint (a Raft snapshot on disk). A *series* starts with a full backup,
+//! and continues with log uploads without gaps.
 
 use alloc::string::String;
 
@@ -25,7 +28,7 @@ enum Stage {
     Storing(JobId, Index, FullOrder),
 }
 
-/// See the module.
+/// The schedule of full backups, and the state of the current upload.
 pub(super) struct FullUpload {
     stage: Stage,
     due: Instant,
@@ -135,7 +138,8 @@ impl FullUpload {
         match (core::mem::replace(&mut self.stage, Stage::Idle), outcome) {
             (Stage::Storing(_, index, order), Outcome::Failed(reason, attempted)) => {
                 let order = FullOrder { attempted: attempted.or(order.attempted), ..order };
-                // The file may be damaged, so request a new checkpoint, with exponential backoff.
+                // After repeated failures the checkpoint file may be damaged, so request a newer one each
+                // time the number of failures has doubled.
                 let is_suspect = self.failures >= 2 && self.failures.is_power_of_two();
                 let index = if is_suspect { context.applied } else { index };
                 self.stage = Stage::Waiting(index, order, Some(context.retry_at(self.failures)));

@@ -1,5 +1,8 @@
 //! Uploads the log in rounds. A round stores the entries that were applied when it began, and then a
 //! heartbeat. Entries are read back from the WAL, so an unreachable target costs no memory.
+//!
+//! Each uploaded file of entries is a *piece*. A *note* is an empty file in the backup target whose name
+//! records a fact. A *heartbeat* is the note that the backup was complete at some time.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -30,7 +33,8 @@ pub(super) struct Leadership {
 impl Leadership {
     /// An upper bound on what this cluster can have uploaded, provided that this member is still the leader.
     pub(super) fn extent(self, context: &Context<'_>) -> Extent {
-        // During shutdown, a member may upload in a term in which another member was the leader.
+        // During shutdown, a member may upload in a term that another member led. It does not know for how
+        // long, so it accepts any uptime.
         let led = context.now.monotonic.since(self.since).as_millis() as u64;
         let uptime = if context.is_stopping { u64::MAX } else { led };
         Extent { index: context.applied, term: self.term, uptime }
@@ -55,7 +59,7 @@ enum Stage {
     Pausing(Instant, Step),
 }
 
-/// See the module.
+/// The state of the leader's log uploads.
 pub(super) struct LogUpload {
     pub(super) series: Series,
     /// The last point that the target is known to hold.
@@ -185,7 +189,8 @@ impl LogUpload {
             self.stage = Stage::Reading(id, read);
             return None;
         }
-        // A piece ends with a command, whose stamp lets the next leader recognize it.
+        // A piece must end with a command. The next leader compares that command's timestamp with its own log
+        // to recognize the piece, and empty entries have no timestamp.
         while self.entries.pop_if(|entry| entry.kind == EntryKind::Empty).is_some() {}
         // The leader that stamped these entries may have stopped before it recorded its clock jump.
         if let Some(jump) = repeated_times(self.tip, &self.entries)

@@ -1,6 +1,9 @@
 //! The backup schedule. The leader runs a session, and each follower checks that it could take over. All
 //! members retain the WAL that the next upload needs, and report to each other.
 //!
+//! A *session* is one leader's work on the backup. An *audit* lists the backup target, to find lost files and
+//! delete expired ones. The *backup record* is the target and key that the replicated state remembers.
+//!
 //! The log, full backups, audits and verification are independent jobs, so none holds up another.
 
 mod clock;
@@ -84,7 +87,7 @@ impl Backups {
 }
 
 impl Replica {
-    /// [`Self::enable_backups_with`] the default safeguards.
+    /// Calls [`Self::enable_backups_with`] with the default safeguards.
     pub fn enable_backups(&mut self, policy: Policy) {
         self.enable_backups_with(policy, Safeguards::default());
     }

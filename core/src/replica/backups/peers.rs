@@ -17,13 +17,13 @@ pub(in crate::replica) struct PeerReports {
     pub(super) reports: BTreeMap<MemberId, Report>,
     /// The last reported `--backup-keep` of each member, which is kept while the member is down.
     pub(super) retentions: BTreeMap<MemberId, Retention>,
-    /// What the last leader has stored, which may have been this member.
+    /// Where the last leader (possibly this member) backs up, and the last entry that it has stored there.
     pub(super) stored: Option<(Record, Index)>,
-    /// The last term whose leader has reported a heartbeat in the target.
+    /// The last term whose leader has reported a completed round of log uploads.
     pub(super) stored_in: Term,
-    /// When the last leader verified all pieces, unless it has found a problem.
+    /// When a leader last verified all backup files. None if it has reported a problem.
     pub(super) verified: Option<WallTime>,
-    /// The last restorable point, its age when it was reported, and when that was.
+    /// The newest restorable time, its age in the leader's report, and when that report arrived.
     complete: Option<(WallTime, Duration, Instant)>,
 }
 

@@ -1,4 +1,5 @@
-//! Switches between a leader's session and a follower's checks, and keeps the WAL for both.
+//! Switches between backing up as the leader (a *session*) and checking the backup target as a follower. In
+//! both roles, it retains the WAL that the next upload may need.
 
 use super::BackupStatus;
 use super::clock::ClockWatch;
@@ -12,18 +13,19 @@ use crate::raft::{Index, Term};
 use crate::replica::JobId;
 use crate::time::{Duration, Instant, Now};
 
-/// A follower keeps the WAL of at least so many log intervals, to continue the series as the next leader.
+/// A follower keeps the WAL of at least this many log upload intervals, so that it can continue the backup
+/// without a gap if it is elected.
 const INTERVALS_KEPT: u32 = 6;
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// See the module.
+/// A member's backup work, in either role.
 #[derive(Default)]
 pub(super) struct Schedule {
     pub(super) session: Option<Session>,
     /// The status while there is no session.
     idle: BackupStatus,
-    /// The leadership of the last session. A new session in the same term reuses it, so that the uptime never
-    /// restarts within a term.
+    /// The term and start time of the last session. A new session in the same term reuses them, because the
+    /// time as leader that the backup records must never restart within a term.
     leadership: Option<Leadership>,
     standby: Standby,
     pub(super) clock: ClockWatch,
@@ -99,7 +101,8 @@ impl Schedule {
         }
         let reported = context.peers.stored.as_ref().map(|(_, index)| *index);
         let needed = self.session.as_ref().and_then(Session::needed).or(reported);
-        // The entry at such an index is needed too, to recognize the history.
+        // Also keep the entry at each of these indexes. A new leader compares the last uploaded entry with
+        // its own log, to recognize the backup as its cluster's.
         let wanted = self.samples.into_iter().chain(needed).map(Index::previous);
         context.storage.keep_for_backup(wanted, context.policy.spool_bytes);
     }

@@ -1,4 +1,8 @@
 //! One leader's work on the backup: it takes the backup over, and then runs the uploads and the upkeep.
+//!
+//! The *takeover* lists (*surveys*) the backup target, and finds the *series* to continue: a chain of full
+//! backups and log files without gaps. A series' *label* file names its *branch*, the line of log entries
+//! that one cluster has written. The *upkeep* verifies stored files and deletes expired ones.
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -47,7 +51,7 @@ struct Uploads {
     stall: StallTimer,
     /// The series is known to have its label.
     is_labelled: bool,
-    /// Notes from the takeover, which wait here until a series exists.
+    /// Facts that the takeover found, to be recorded in the target once a series exists.
     facts: Vec<Fact>,
 }
 
@@ -58,7 +62,7 @@ impl Uploads {
     }
 }
 
-/// See the module.
+/// The backup state of one leader, in one term.
 pub(super) struct Session {
     pub(super) leadership: Leadership,
     pub(super) status: BackupStatus,
@@ -222,7 +226,8 @@ impl Session {
         (self.failures, self.upkeep) = (0, Upkeep::default());
         (self.status.log_failure, self.status.full_failure) = (None, None);
         if tip.is_some() {
-            // If this cluster is a copy, the original's next two heartbeats show that.
+            // This cluster may have been started from a copy of another's data directories. Delete nothing
+            // until the original has had time for two more uploads, which would reveal it.
             self.upkeep.prunes_from = context.now.monotonic + context.policy.log_interval * 3;
             self.upkeep.inherited = context.peers.verified.filter(|_| !needs_full);
         }

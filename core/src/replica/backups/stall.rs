@@ -4,7 +4,7 @@
 use super::context::{Context, Moment, check_interval};
 use crate::time::Instant;
 
-/// See the module.
+/// Times the audits that run while uploads fail.
 #[derive(Default)]
 pub(super) enum StallTimer {
     #[default]

@@ -9,13 +9,13 @@ use crate::backup::{Fitness, KeyRing};
 use crate::replica::JobId;
 use crate::time::Instant;
 
-/// See the module.
+/// The state of a follower's periodic check of the backup target.
 #[derive(Default)]
 pub(super) struct Standby {
     due: Instant,
     /// The check that is under way, and its start.
     job: Option<(JobId, Instant)>,
-    /// The branch that the last check has looked for.
+    /// Identifies the leader's backup that the last check looked for. A change triggers a new check.
     branch: Option<Branch>,
     failures: u32,
     verdict: Option<Result<(), String>>,

@@ -1,4 +1,10 @@
-//! A new leader finds out which series is its own, and whether its key may continue it.
+//! A new leader finds out which series in the backup target is its cluster's, and whether its encryption key
+//! may continue that series.
+//!
+//! A *piece* is a backup file: a full backup, or a run of log entries. A *series* is a chain of pieces
+//! without gaps. A *history* is a cluster's log since a bootstrap, a restore or `--force-new-cluster`. A
+//! history has one *branch*, or several if its log has diverged, as after a start from an old copy of a disk.
+//! A *candidate* is the newest series of a branch, as found by listing the target (the *survey*).
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -33,7 +39,7 @@ pub(super) struct Takeover {
     survey: Survey,
     /// The candidates before this index have yet to be compared.
     left: usize,
-    /// The next entry to look for a stamp in, because the one at the candidate's end has none.
+    /// The next earlier entry to read, because the entry at the candidate's end has no timestamp to compare.
     earlier: Option<Index>,
     /// The candidates that the log neither confirms nor contradicts, as when it no longer has their entries.
     undecided: Vec<Candidate>,
@@ -73,7 +79,8 @@ impl Takeover {
         while self.confirmed.is_none() {
             self.left = self.left.checked_sub(1)?;
             let candidate = self.survey.candidates[self.left];
-            // The log of a forced cluster also contains the end of its parent's series.
+            // After `--force-new-cluster`, the log also matches the end of the old history's series. So a
+            // series that does not name its history cannot be taken for this cluster's.
             let may_be_parent = candidate.label.is_none() && context.history().parent.is_some();
             if !own.includes(candidate.extent)
                 || may_be_parent
@@ -99,7 +106,8 @@ impl Takeover {
         if entry.index == end.index && entry.term != end.term {
             return;
         }
-        // Another history, or a copy of this one, can have the same index and term.
+        // Compare the timestamp too: another history, or a copy of this one, can have the same index and
+        // term.
         match stamp_of(&entry.payload).filter(|stamp| stamp.0 > 0) {
             Some(stamp) => self.confirmed = (stamp == end.time).then_some(candidate),
             None if candidate.label.is_some() && entry.index > Index(1) => {
@@ -146,7 +154,7 @@ impl Takeover {
         let tip = self.confirmed.and_then(|own| own.tip);
         let is_same_target = record.is_some_and(|record| record.target == context.policy.target);
         let (now, continued) = (context.now.wall, self.confirmed.filter(|own| own.tip.is_some()));
-        // A member that stops may not be the leader.
+        // Record no takeover for the final upload at shutdown, because this member may not be the leader.
         let takeover = continued.filter(|own| own.extent.term < term && !context.is_stopping);
         let jump =
             own.and_then(|own| own.jump_to(now)).map(|jump| Fact::Clock(context.applied, jump));

@@ -1,5 +1,8 @@
 //! The leader's maintenance of the stored backup: it audits the target's listing often, and periodically
 //! reads all pieces to verify them.
+//!
+//! A *piece* is a backup file: a full backup, or a run of log entries. An *audit* looks for missing pieces by
+//! their names, and deletes the expired ones.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -34,7 +37,7 @@ struct Pass {
     has_skipped: bool,
 }
 
-/// See the module.
+/// The state of the leader's audits and verification passes.
 #[derive(Default)]
 pub(super) struct Upkeep {
     /// The audit that is under way, and its start.
@@ -49,7 +52,8 @@ pub(super) struct Upkeep {
     pass: Option<Pass>,
     pass_due: Instant,
     passes: usize,
-    /// When the previous leader verified all pieces. An election does not make that due again.
+    /// When the previous leader verified all pieces. The next pass is scheduled from this time, so that an
+    /// election causes no extra pass.
     pub(super) inherited: Option<WallTime>,
     /// The last audit began while uploads were failing, so a failure of its own is not reported.
     is_stalled: bool,
@@ -66,7 +70,7 @@ pub(super) struct Upkeep {
 
 impl Upkeep {
     pub(super) fn on_full(&mut self, piece: Piece) {
-        // If the wall clock stands still, it has the name of the damaged piece that it replaces.
+        // If the wall clock stands still, the new backup has the same name as a damaged one that it replaces.
         self.failed.remove(&piece);
         (self.latest, self.audit_due) = (Some(piece), Instant(0));
     }
@@ -82,8 +86,10 @@ impl Upkeep {
         self.latest.filter(|latest| !self.failed.contains_key(latest))
     }
 
-    /// Begins an audit if one is due. The leadership must just have been confirmed: by a round of
-    /// uploads, or at the uptime `stalled_at`.
+    /// Begins an audit if one is due. The caller must just have confirmed its leadership.
+    ///
+    /// A completed round of uploads does that. While uploads fail, `stalled_at` is the time of a separate
+    /// confirmation, in milliseconds since this member became the leader.
     pub(super) fn audit(
         &mut self,
         (series, tip): (Series, Index),
@@ -200,8 +206,10 @@ impl Upkeep {
         &self.found
     }
 
-    /// The daily backups of an idle cluster are copies of one state. While all is intact, a pass reads the
-    /// newest copy, and one of the others in turn.
+    /// Chooses the pieces that the next pass reads.
+    ///
+    /// The daily backups of an idle cluster are copies of one state. While no piece has failed, a pass reads
+    /// only the newest copy and one of the others, in rotation.
     fn next_pass(&mut self, pieces: &[Piece]) -> Vec<Piece> {
         self.passes += 1;
         let is_copy = |one: &Piece, next: &Piece| {
@@ -248,7 +256,7 @@ impl Upkeep {
     /// The fields of the leader's progress that come from audits and verification.
     pub(super) fn progress(&self, now: Instant, policy: &Policy) -> Progress {
         let vanished = self.vanished.iter().filter(|(_, until)| now < *until).map(|(what, _)| what);
-        // An audit also deletes, which takes long after an hour of log pieces.
+        // Allow extra time: an audit may have to delete an hour's worth of log pieces.
         let hangs = self.audit.is_some_and(|(_, since)| now.since(since) > patience(policy) * 10);
         let hang = hangs.then(|| "the target does not respond".into());
         Progress {
@@ -269,7 +277,8 @@ impl Upkeep {
     }
 }
 
-/// A tiny backup is read more often than `--backup-verify-every`: one piece or one KiB in each log interval.
+/// The time between verification passes: one log interval for each piece and each KiB, but at most
+/// `--backup-verify-every`. So a tiny backup is verified more often.
 fn pass_interval(found: &Audited, context: &Context<'_>) -> Duration {
     let cost = found.pieces.len() as u64 + (found.bytes >> 10);
     let pause = context.policy.log_interval.saturating_mul(cost.try_into().unwrap_or(u32::MAX));

@@ -124,8 +124,8 @@ impl Replica {
         effects: &mut Effects,
     ) {
         let known = self.user(&user);
-        // An unknown user is checked against root's hash, so that it takes as long. Without a root user it is
-        // refused at once.
+        // An unknown user's password is checked against root's hash, so that the response time does not
+        // reveal which users exist. Without a root user the login is refused at once.
         let Some(held_against) = known.or_else(|| self.user(ROOT.as_bytes())) else {
             return self.reply(id, Ok(Response::Authenticated(false)), effects);
         };

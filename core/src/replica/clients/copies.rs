@@ -20,7 +20,7 @@ const SHORT_BYTES: usize = 2 << 10;
 /// A long value in a pending command: the checksum of its key, its length, and the command's counter.
 type Coming = (u32, usize, u64);
 
-/// The sum of all shares.
+/// The bytes that all pending commands copy, and the long values that they write.
 #[derive(Debug, Default)]
 pub(super) struct Copies {
     bytes: usize,

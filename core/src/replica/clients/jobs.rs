@@ -1,4 +1,5 @@
-//! Tracks the client requests that wait for a job of the driver.
+//! Tracks the client requests that wait for a job: work that the driver (the server or the simulator) runs
+//! outside the replica.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

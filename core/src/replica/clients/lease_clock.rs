@@ -55,7 +55,7 @@ pub(crate) struct LeaseClock {
     is_complete: bool,
     /// No revocation is proposed before this time.
     retry_at: Instant,
-    /// The last result of [`Self::next_expired`], if it had been returned before.
+    /// The lease that [`Self::next_expired`] returned last, if that was a retry of an earlier revocation.
     repeated: Option<LeaseId>,
     /// The clock reflects all grants and revocations up to this index.
     pub(super) applied: Index,
@@ -180,7 +180,8 @@ impl LeaseClock {
         }
     }
 
-    /// Whether the revocation of this lease may be in the log.
+    /// Whether `next_expired` has just returned this lease as a retry, so that its revocation may already be
+    /// in the log.
     pub(crate) fn is_repeated(&self, id: LeaseId) -> bool {
         self.repeated == Some(id)
     }

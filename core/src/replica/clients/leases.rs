@@ -8,6 +8,9 @@
 //! **Slow apply never expires a lease that is renewed in time.** A renewal takes effect when it reaches the
 //! leader, and keeps its lease alive until it is answered. The response waits for the round. It waits for
 //! apply only if a committed entry grants or revokes that lease, or its checkpoint has to be reset.
+//!
+//! A *checkpoint* here is a lease's remaining TTL, stored through the log for the next leader. An *import*
+//! copies a running etcd cluster, its *source*, including the leases.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -58,7 +61,8 @@ impl Leases {
         Self { names, clock: None, checkpoints, forwarded, revocations, kept, handover }
     }
 
-    /// If it is a renewal, restarts its lease's time. That promises nothing until a round confirms it.
+    /// If `read` is a keep-alive, restarts its lease's TTL. The client gets no response until a read-index
+    /// round has confirmed the leadership.
     fn extend(&mut self, read: &Pending, store: &v3::Store) {
         if let (Some(clock), Some(id)) = (&mut self.clock, read.renewed_lease())
             && let Some(lease) = store.lease(id)
@@ -68,7 +72,7 @@ impl Leases {
         }
     }
 
-    /// Gives a lease at least these seconds, because the source of an import has promised them.
+    /// Gives an imported lease at least `seconds`, because it has that much time left at the source.
     pub(crate) fn prolong(&mut self, id: LeaseId, seconds: u64) {
         self.clock.iter_mut().for_each(|clock| clock.prolong(id, seconds));
     }
@@ -149,7 +153,8 @@ struct ForwardedRequests {
 }
 
 impl ForwardedRequests {
-    /// See `Reads::new`.
+    /// The numbers start from the incarnation (which differs for each start), so that a late response from
+    /// before a restart matches no new request.
     fn new(incarnation: Incarnation) -> Self {
         Self { waiting: BTreeMap::new(), unsent: BTreeSet::new(), next: incarnation.0 << 40 }
     }
@@ -304,9 +309,10 @@ impl Replica {
         if !leads && Bug::StaleRevocation.is_planted() {
             return self.revoke_although_deposed(effects);
         }
-        // While the source of an import is watched, it may have promised more than the last leader knew.
+        // Ignore the previous leader's remaining times while clients may still renew imported leases at the
+        // source, because that leader may have missed such a renewal.
         let inherits = self.leases.handover.is_expected_in(term) && !self.state().watches_source();
-        // The leases of an import belong to its source until it is finished.
+        // Until an import is finished, only its source expires leases.
         if !self.makes_periodic_proposals() || self.state().is_importing() {
             if let Some(clock) = self.leases.clock.take_if(|_| !Bug::OldLeaseClock.is_planted()) {
                 self.leases.handover.on_clock_stopped(now, term, clock);

@@ -30,7 +30,7 @@ pub(crate) struct Outbox {
     /// For small and for large commands.
     queues: [Queue; 2],
     window_bytes: usize,
-    /// Charges of earlier epochs no longer count.
+    /// Incremented by `reopen`. A charge from an earlier epoch no longer counts toward a window.
     epoch: u64,
 }
 
@@ -67,8 +67,8 @@ impl Outbox {
         self.queues.iter().any(|it| !it.parked.is_empty())
     }
 
-    /// Whether a command of this size has to wait for room. A leader limits its uncommitted entries by
-    /// itself, so there it waits only behind other parked commands.
+    /// Whether a command of this size has to wait for room. Raft already limits a leader's uncommitted
+    /// entries, so on the leader a full window delays a command only if others are parked before it.
     pub(super) fn is_full(&self, bytes: usize, leads: bool) -> bool {
         let queue = &self.queues[queue_of(bytes)];
         queue.in_flight_bytes >= self.window_bytes && !(leads && queue.parked.is_empty())

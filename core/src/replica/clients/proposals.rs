@@ -46,7 +46,7 @@ pub(crate) struct Way<'a> {
     pub(crate) level: Level,
     pub(crate) store: &'a v3::Store,
     pub(crate) shortage: Shortage,
-    /// An import is about to begin, so no client's write may reach the log.
+    /// An import of an etcd cluster's data is about to begin, so no client's write may reach the log.
     pub(crate) awaits_import: bool,
     /// The command was parked after its admission, so those checks may be stale.
     pub(crate) has_waited: bool,
@@ -99,7 +99,7 @@ pub(crate) struct Proposals {
 
 impl Proposals {
     pub(crate) fn new(member: MemberId, incarnation: Incarnation, options: &Options) -> Self {
-        // A forwarded command is in flight for two round trips, and an entry for one.
+        // Twice Raft's window: a forwarded command is in flight for two round trips, and an entry for one.
         let window = options.raft.inflight_bytes_max.saturating_mul(2);
         let window = window.clamp(limits::FORWARDED_BYTES_MIN, limits::FORWARDED_BYTES_MAX);
         let writes = Writes::new(member, incarnation, window);
@@ -175,15 +175,16 @@ impl Proposals {
         {
             return self.refuse(counter, Failure::Membership(refusal));
         }
-        // It may have waited for a leader since before the import was known.
+        // Check again here, because the command may have been parked before the import was announced.
         if way.awaits_import
             && Command::decode(payload.clone()).is_ok_and(|it| it.body.is_client_write())
         {
             return self.refuse(counter, Failure::Importing);
         }
-        // A membership change may wait at the leader across terms, so it is bound to none.
+        // A command may be appended only in the current term. A membership change has no such limit, because
+        // it may wait at the leader across terms.
         let term = (kind == EntryKind::Command).then(|| way.raft.term());
-        // It must not overtake the writes that are about to be proposed again.
+        // This command must not overtake writes of an earlier term that may have to be proposed again.
         let waits = self.writes.is_undecided(way.raft.term())
             || self.writes.outbox.is_full(payload.len(), way.raft.role() == RoleName::Leader);
         if waits && self.writes.has_client(counter) {
@@ -249,7 +250,7 @@ impl Proposals {
             let stamped = command::stamped(payload, way.time).expect("this member encoded it");
             told.extend(self.propose(counter, kind, stamped, way));
             if kind == EntryKind::Command && self.writes.outbox.is_parked(counter) {
-                // The leader would not take the others either.
+                // The command was parked again, so the leader would not take the later ones either.
                 break;
             }
             next = counter + 1;
@@ -286,14 +287,15 @@ fn has_to_wait(forwarded: &Forwarded, can_wait: bool, way: &mut Way<'_>) -> bool
     let kind = command::entry_kind(&body);
     let is_change = kind == EntryKind::Configuration;
     let is_late = term.is_some_and(|term| term != way.raft.term());
-    // A follower may have applied a raise of the level before its leader. It sends the command again.
+    // A follower may apply a higher format level before its leader does, and forward a command that needs it.
+    // `LeaderChanged` makes the follower send the command again.
     let failure =
         if is_late || !way.membership.members.contains_key(&from) || body.level() > way.level {
             Some(Failure::LeaderChanged)
         } else if let Some(refusal) = is_change.then(|| way.refuse_change(payload)).flatten() {
             Some(Failure::Membership(refusal))
         } else {
-            // An older peer cannot read the exact cause.
+            // A peer of an older version cannot decode newer failures, so send it a generic one.
             let readable = |failure: Failure| match failure.level() <= way.level {
                 true => failure,
                 false => Failure::TooManyRequests,

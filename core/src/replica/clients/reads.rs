@@ -1,5 +1,5 @@
-//! Linearizable reads. The reads of a turn share one read-index round, and are served once its index is
-//! applied (Raft thesis, section 6.4).
+//! Linearizable reads. The reads of a turn (one event-loop iteration) share one read-index round, and are
+//! served once its index is applied (Raft thesis, section 6.4).
 //!
 //! Every attempt has its own context, so that a response to an earlier round can never confirm a later read.
 //! If a round fails because the leader changed, its reads are retried until their deadlines. That is safe
@@ -106,7 +106,8 @@ pub(crate) struct Reads {
 }
 
 impl Reads {
-    /// The low bits of `incarnation` go into each context, to keep it distinct from those of recent restarts.
+    /// `incarnation` numbers this start of the member. Its low bits go into each context, to keep the context
+    /// distinct from those of recent restarts.
     pub(crate) fn new(incarnation: crate::identity::Incarnation) -> Self {
         Self {
             gathered: Vec::new(),

@@ -149,7 +149,8 @@ impl Request {
         )
     }
 
-    /// Whether the member revokes a lease that it has granted for a call. No client waits for the result.
+    /// Whether this is the member's own revocation of a lease that it had granted to serve a client's call.
+    /// No client waits for the result.
     pub(crate) fn is_own_revocation(&self) -> bool {
         use v3::auth::Caller;
         matches!(self, Self::ByClient { credential: Credential::Known(Caller::Member), .. })
@@ -381,7 +382,7 @@ pub enum Response {
     V3(Result<v3::Answer, v3::Error>),
     /// The response to a cluster-wide maintenance request.
     Maintenance(Maintenance),
-    /// To [`Request::LeaseTime`], none if there is no such lease; and to a grant.
+    /// The response to a lease grant or to [`Request::LeaseTime`]. None if there is no such lease.
     Lease(Option<LeaseTime>),
     /// To [`Read::Leases`]. A leader lists them in order of expiry.
     Leases(v3::LeaseList),
@@ -462,7 +463,7 @@ pub enum Failure {
     },
     /// The command would add data, and this member has reached its memory limit.
     MemoryLimit(MemberId),
-    /// A live import is not finished.
+    /// The cluster is still importing the data of a running etcd cluster.
     Importing,
 }
 

@@ -99,7 +99,7 @@ impl Replica {
                 self.on_log_in(id, Purpose::LogIn(user, password, asker));
             }
             Request::V3Unwatch(number) => watches::unwatch(id, number, self.machine.state_mut()),
-            // A request with a caller has already passed `judge_early`.
+            // A request with a caller has already passed the permission check in `judge_early`.
             Request::Permission(_) if caller.is_some() => {
                 self.reply(id, Ok(Response::Done), effects);
             }
@@ -240,7 +240,8 @@ impl Replica {
         self.write(None, user, body, effects);
     }
 
-    /// A follower has forwarded a command, perhaps for one term only.
+    /// Handles a command that a follower has forwarded. If `term` is set, it may be appended only in that
+    /// term.
     pub(crate) fn on_forward(
         &mut self,
         from: MemberId,
@@ -306,7 +307,8 @@ impl Replica {
         }
     }
 
-    /// Like `answer_read`, for a read that need not wait for the source of an import.
+    /// Like `answer_read`, but does not wait for a live import to catch up with the etcd cluster that it
+    /// copies.
     pub(crate) fn answer_current_read(&mut self, pending: Pending, effects: &mut Effects) {
         use AskedBy::Client;
         match pending {

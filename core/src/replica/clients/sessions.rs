@@ -160,7 +160,7 @@ impl Sessions {
         self.waiting.remove(&request)
     }
 
-    /// A login number that is unique within this incarnation.
+    /// A login number that is unique until this member restarts.
     pub(crate) fn next_login(&mut self) -> u64 {
         self.logins += 1;
         self.logins

@@ -59,7 +59,7 @@ impl Replica {
         let is_known = matches!(credential, Credential::Known(_));
         let is_local = match &request {
             Request::Permission(need) => *need == Need::Name || self.has_joined(),
-            // Loading a snapshot can take longer than a lease's TTL.
+            // A keep-alive does not wait for a snapshot to load, which can take longer than the lease's TTL.
             Request::LeaseTime { renews: true, .. } => {
                 self.is_loading_snapshot() && self.has_caught_up()
             }
@@ -194,8 +194,11 @@ impl Replica {
         }
     }
 
-    /// While a snapshot is loaded, the keys of a lease are unknown. A client that may not write all keys
-    /// gets an error at once, so that it has the time to renew at another member.
+    /// Whether a keep-alive cannot be authorized, because the lease's keys are unknown while a snapshot
+    /// loads.
+    ///
+    /// That affects only a client that may not write all keys. It gets an error at once, so that it has time
+    /// to renew at another member.
     fn cannot_authorize_renewal(&self, caller: &Caller, request: &Request) -> bool {
         let (auth, all) = (self.state().v3_auth(), v3::Interval::From(Bytes::from_static(&[0])));
         matches!(request, Request::LeaseTime { renews: true, .. })

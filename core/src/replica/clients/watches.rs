@@ -1,5 +1,7 @@
 //! The watches of this member's clients. They are local, and not part of the replicated state.
 //!
+//! A *turn* is one event-loop iteration.
+//!
 //! A v2 watch is sent its events. An event is shared until delivery, when each client gets a copy. A turn
 //! therefore delivers a limited number of bytes, and the rest stays shared. Otherwise one change of a large
 //! value with thousands of watchers would exhaust memory before any client had read its copy.

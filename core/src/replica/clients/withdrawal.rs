@@ -7,8 +7,8 @@ use crate::replica::{Effects, Failure, Message, Replica, Request, RequestId};
 use crate::store::command::Command;
 
 impl Replica {
-    /// Whether this member applies none of the cluster's new writes for the time being: it is stalled,
-    /// is cut off, or receives a snapshot.
+    /// Whether this member currently applies none of the cluster's new writes: it fails to store entries,
+    /// cannot reach a leader, or is receiving a snapshot.
     #[must_use]
     pub fn is_impaired(&self) -> bool {
         self.is_stalled() || self.is_cut_off() || self.is_installing()
@@ -28,19 +28,23 @@ impl Replica {
         waits || self.has_unapplied_token(request)
     }
 
-    /// Keeps a write that has to wait from being sent later. It fails with [`Failure::NoLeader`] as soon
-    /// as it is known to be in no log, and otherwise gets its usual reply. Only the first reply counts.
-    /// This may bring [`Self::deadline`] forward.
+    /// Withdraws a pending write, so that it is not proposed or forwarded from now on.
+    ///
+    /// The write fails with [`Failure::NoLeader`] as soon as it is known to be in no log, and otherwise gets
+    /// its usual reply. If the request gets a second reply, the caller must ignore it. This call may bring
+    /// [`Self::deadline`] forward.
     pub fn withdraw(&mut self, id: RequestId) {
         self.proposals.writes.withdraw(id);
-        // A healthy member identifies a client within one round trip.
+        // Drop a write that waits for authentication only if that wait may be long. On a healthy member it
+        // takes one round trip.
         let is_delayed = self.is_impaired() || !self.reaches_leader();
         if is_delayed && self.proposals.unidentified.remove(&id) {
             self.proposals.writes.dropped.push(id);
         }
     }
 
-    /// The driver has not sent any part of this message, and never will. A forwarded command is parked again.
+    /// Reports that the driver has not sent any part of this message, and never will. If it is a forwarded
+    /// command, that is queued for another attempt.
     pub fn note_unsent(&mut self, to: MemberId, message: Message, effects: &mut Effects) {
         let (term, payload) = match message {
             Message::Forward(payload) => (None, payload),

@@ -1,5 +1,7 @@
 //! Tracks this member's commands from proposal to outcome.
 //!
+//! A command's *identity* is the member ID, the incarnation (which numbers this start), and a counter.
+//!
 //! A command is recognised by its identity when it is applied here. Until then it has a slot. Slots are
 //! ordered by counter, which is also the order of their deadlines. The outcome of a command that times out is
 //! unknown, and its client gets a timeout error.
@@ -9,8 +11,8 @@
 //! never commit, and is submitted again. This does not hold across an installed snapshot, which may include
 //! the command.
 //!
-//! A parked command is therefore in no log. A *withdrawn* command is never submitted again: it is dropped if
-//! it is parked, or as soon as it would be.
+//! A *parked* command, which waits here to be submitted, is therefore in no log. A *withdrawn* command is
+//! never submitted again: it is dropped if it is parked, or as soon as it would be.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -43,11 +45,12 @@ pub(crate) struct Writes {
     bytes: usize,
     copies: Copies,
     has_applied: bool,
-    /// No command that may be submitted again belongs to an earlier term.
+    /// A lower bound on the terms of the submitted commands that may have to be submitted again.
     oldest_term: Option<Term>,
     /// The commands below this counter may be in a snapshot that was installed.
     provable_from: u64,
-    /// The counters below `indexed_below`, by their requests. Only a withdrawal extends this index.
+    /// Maps requests to their commands' counters, for the counters below `indexed_below`. It is filled
+    /// lazily, by `withdraw`.
     counters: BTreeMap<RequestId, u64>,
     indexed_below: u64,
     /// Withdrawn requests that will never be in a log, and have not had their reply.
@@ -76,7 +79,8 @@ pub(crate) struct Submission {
 }
 
 impl Submission {
-    /// A cluster key records the term in which it was generated, so the next leader generates its own.
+    /// Whether the command may be submitted again in a later term. A proposed cluster key may not: it records
+    /// the term in which it was generated, so the next leader generates its own.
     fn is_repeatable(&self) -> bool {
         let command = Command::decode(self.payload.clone());
         command.is_ok_and(|it| !matches!(it.body, Body::ClusterKey(_)))
@@ -137,7 +141,8 @@ impl Writes {
         }
     }
 
-    /// Counts what a command that was just opened will copy, or says why there is no room for that.
+    /// Accounts for the existing values that a new command's `ignore_value` puts will copy. Fails if they
+    /// exceed the limit.
     pub(crate) fn weigh_copies(
         &mut self,
         command: &Command,
@@ -210,8 +215,8 @@ impl Writes {
         }
     }
 
-    /// Whether a refusal for this term concerns the command's latest submission. The member's own
-    /// commands have only one.
+    /// Whether the command's latest submission was for `term`, so that a refusal for that term is not stale.
+    /// The member's own commands are submitted only once, and always match.
     pub(crate) fn was_submitted_in(&mut self, counter: u64, term: Option<Term>) -> bool {
         self.slot(counter).and_then(Option::as_mut).is_some_and(|waiting| {
             waiting.request.is_none()

@@ -47,7 +47,7 @@ impl LeaderReason {
         }
     }
 
-    /// The nearest reason that the sender of this report can read.
+    /// This reason, or `Elected` if the peer's version cannot decode it. `peer` is that peer's last report.
     pub(super) fn readable_by(self, peer: Option<&Condition>) -> Self {
         match self {
             Self::DiskSpace if !Condition::is_extended(peer) => Self::Elected,
@@ -61,7 +61,7 @@ impl LeaderReason {
 pub struct PlacementPolicy {
     pub(super) is_automatic: bool,
     pub(super) priority: u32,
-    /// Peers need not know this.
+    /// `--initial-election-tick-advance`. It is not sent to peers.
     #[serde(skip)]
     pub(super) advances_election: bool,
 }
@@ -92,7 +92,7 @@ pub(super) struct Link {
     pub(super) peer: MemberId,
     /// The shortest of the recent samples, so that queues and busy CPUs do not count.
     pub(super) round_trip: Option<Duration>,
-    /// It has worked for some seconds, and no report is overdue.
+    /// The link has worked for some seconds, and no report is overdue.
     pub(super) is_steady: bool,
 }
 
@@ -113,11 +113,12 @@ pub struct Condition {
     pub(super) links: Vec<Link>,
     pub(super) policy: PlacementPolicy,
     pub(super) can_lead: bool,
-    /// Priority or distance may move the leadership to it.
+    /// The sender may be given the leadership for its higher priority or its shorter round trip to a quorum.
     pub(super) is_preferable: bool,
     /// It has lost no entry, term or vote.
     pub(super) is_intact: bool,
-    /// A WAL write takes an election timeout or more, so a similar disk could look stalled.
+    /// A WAL write of the sender takes an election timeout or more. A peer with an equally slow disk should
+    /// then not consider itself stalled.
     pub(super) is_disk_slow: bool,
     /// Nothing has arrived for its log since the last report, and it has nothing to sync or apply.
     pub(super) is_log_idle: bool,

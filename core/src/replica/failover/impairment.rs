@@ -1,4 +1,7 @@
-//! Detects whether this member is stalled or cut off. Each review adds one review interval to the durations.
+//! Detects whether this member is *stalled* (it stores nothing while the others commit) or *cut off* (it
+//! cannot reach a leader).
+//!
+//! A *review* runs twice per election timeout. Each one adds that interval to the durations here.
 
 use super::Facts;
 use super::survey::Survey;
@@ -33,14 +36,15 @@ impl Impairment {
             configuration.voters.len().saturating_sub(slow + 1) > configuration.voters.len() / 2;
         let are_ahead = voters().any(|(_, it)| it.commit_index > applicable);
 
-        // A slow link or a snapshot explains why nothing is stored, but does not end a stall.
+        // A slow link or a snapshot explains why nothing is stored, so no stall begins then. A stall that has
+        // already begun continues.
         let is_excused = !self.is_left_behind && (facts.is_receiving || !facts.is_in_service);
         let stands_still = core::mem::replace(&mut self.applicable, applicable) == applicable;
         self.left_behind_for =
             count(self.left_behind_for, stands_still && are_fast && are_ahead && !is_excused);
         self.is_left_behind = self.left_behind_for >= limit;
 
-        // This is the last review before the write has waited for the limit.
+        // Look one interval ahead, so that the hang is detected no later than at `limit`.
         self.hung_for = count(self.hung_for, are_fast).min(raft.wal_wait(now));
         self.is_hung = self.hung_for + interval > limit && (are_ahead || self.is_hung);
 

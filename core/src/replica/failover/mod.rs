@@ -50,12 +50,12 @@ struct Facts {
     timeout: Duration,
     /// The connected peers of an earlier version.
     older: BTreeSet<MemberId>,
-    /// It has caught up, installs no snapshot, and is not stopping.
+    /// This member has caught up, is not installing a snapshot, and is not stopping.
     is_in_service: bool,
     is_receiving: bool,
     is_importing: bool,
     has_leader_link: bool,
-    /// It refuses writes for want of disk space or memory.
+    /// This member refuses writes for lack of disk space or memory.
     is_short: bool,
 }
 
@@ -151,8 +151,8 @@ impl Replica {
         peers.chain([self.member]).filter(|it| voters.contains(it)).count() > voters.len() / 2
     }
 
-    /// A peer has closed its connections, and has refused a new one. This may bring
-    /// [`Self::deadline`] forward.
+    /// Reports that a peer's process has exited: it has closed its connections, and has refused a new one.
+    /// This may bring [`Self::deadline`] forward.
     pub fn note_peer_exit(&mut self, now: Instant, peer: MemberId) {
         if self.levels.supported() >= Level::Four {
             self.raft.peer_exited(now, peer);

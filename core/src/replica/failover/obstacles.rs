@@ -1,4 +1,5 @@
-//! Finds in the members' reports what keeps them from making progress, for the operator.
+//! Finds in the members' reports what keeps them from making progress, for the operator. This *review* runs
+//! twice per election timeout.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -78,7 +79,8 @@ impl Obstacles {
             *left = left.saturating_sub(timeout / 2);
             !left.is_zero()
         });
-        // A link that drops large packets reconnects every few seconds, which interrupts the reports.
+        // Keep an obstacle for a few reviews while its member's reports are missing. A link that drops large
+        // packets reconnects every few seconds, which interrupts the reports.
         let is_followed = |id| members.values().any(|it| it.leader == Some(id));
         self.records.retain(|obstacle, record| {
             let is_unknown = match *obstacle {

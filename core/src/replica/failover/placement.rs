@@ -1,5 +1,7 @@
 //! Which voter should lead: a pure function of the members' reports, and a back-off.
 //!
+//! The leader decides in a *review*, twice per election timeout. A *move* is a leadership transfer.
+//!
 //! | the leader hands over to a voter that | after so many reviews |
 //! | --- | --- |
 //! | is part of a quorum that responds and is idle, but gets no entries | 3 |
@@ -8,9 +10,9 @@
 //! | reaches as many, and has a higher priority | 10 |
 //! | has the same priority, and is much closer to a quorum | 20 |
 //!
-//! Except in the first row, where no write succeeds anyway, that voter must accept writes.
-//! The last three rows are one order, so on a network that does not change, the leadership comes to
-//! rest. On one that does, each move doubles the wait before the next one for the same reason.
+//! Except in the first row, where no write succeeds anyway, that voter must accept writes. The last three
+//! rows form a single ranking (reach, then priority, then distance), so on a stable network the leadership
+//! stops moving. On an unstable one, each move doubles the wait before the next move for the same reason.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -31,7 +33,8 @@ const MEMORY: u64 = 2_400;
 pub(super) struct Voter<'a> {
     pub(super) id: MemberId,
     pub(super) condition: &'a Condition,
-    /// For the leader, the index that a voter must hold to count as caught up.
+    /// The voter's match index. In the leader's own `Voter`, the index that others need to count as caught
+    /// up.
     pub(super) match_index: Index,
 }
 

@@ -24,7 +24,7 @@ struct Peer {
 }
 
 impl Peer {
-    /// The longer silence of the two directions.
+    /// For how long reports have been missing, in the direction where that is longer.
     fn silence(&self, now: Instant) -> Duration {
         let theirs = self.condition.echo.map_or(Duration::MAX, |(_, held)| held);
         now.since(self.heard_at).max(theirs)

@@ -1,9 +1,10 @@
-//! Keeps a new cluster from accepting writes until its import has begun.
+//! Keeps a new cluster from accepting writes until it has begun to import a running etcd cluster (the
+//! source).
 //!
-//! The import can only begin once all members are up, and some may lack `--import-from`. So a member
-//! with that flag sends [`Message::ImportPending`] before each Raft message. A leader that has its
-//! vote has therefore heard of the import, and proposes no client's write. If a quorum without the flag
-//! has accepted a write by itself, the members with the flag exit.
+//! The import can only begin once all members are up, and some may lack `--import-from`. So a member with
+//! that flag *announces* the import: it sends [`Message::ImportPending`] before each Raft message. A leader
+//! that got such a member's vote has therefore heard of the import, and proposes no client's write. If a
+//! quorum without the flag has accepted a write by itself, the members with the flag exit.
 
 use alloc::boxed::Box;
 use alloc::format;
@@ -21,7 +22,8 @@ use crate::time::Duration;
 
 /// How often a follower asks for the import to begin.
 const BEGIN_INTERVAL: Duration = Duration::from_secs(1);
-/// For how many election timeouts an announcement lasts at least. A leader without quorum resigns sooner.
+/// An announcement stays valid for at least this many election timeouts. A leader that has lost its quorum
+/// resigns before then, so it cannot forget the import just because it hears no peer.
 const ANNOUNCEMENT_TIMEOUTS: u32 = 10;
 
 impl Replica {

@@ -1,5 +1,9 @@
 //! The leader's part in a [live import](crate::store::live_import), and what clients may do meanwhile.
 //!
+//! An import copies a running etcd cluster, the *source*. To finish, it blocks writes at the source (the
+//! *fence*), and then enables them here (the *switch*). Afterwards the leader *watches* the source, to notice
+//! writes and lease renewals that still happen there.
+//!
 //! Leader and driver take turns. The leader reports the applied state in a job, the driver reads from
 //! the source and returns the next step, and the leader reports again once that is applied.
 
@@ -52,7 +56,7 @@ pub struct ImportReport {
     pub auth_revision: u64,
     /// Its HashKV, if the driver has asked for it.
     pub hash: Option<Hashed>,
-    /// The rest of the replicated state, unless the import has no ID.
+    /// The replicated results of watching the source. None if the import has no ID, as below format level 3.
     pub watch: Option<SourceWatch>,
     /// Present if the driver has asked for it.
     pub inspection: Option<ImportInspection>,
@@ -61,7 +65,7 @@ pub struct ImportReport {
 }
 
 impl ImportReport {
-    /// The fences of the attempts so far.
+    /// Identifies the fences that the attempts to finish this import have raised at the source.
     #[must_use]
     pub fn fences(&self) -> Fences {
         Fences::new(&self.progress, self.watch.as_ref(), self.cluster.0)
@@ -97,9 +101,10 @@ pub enum ImportNext {
     Report,
     /// A report with an inspection.
     Inspect,
-    /// The same, and a checkpoint that includes this entry.
+    /// A report with an inspection, and with a checkpoint (a Raft snapshot on disk) that includes this entry.
     Checkpoint(Index),
-    /// Serve the reads that wait for this number: see [`SourceWatch::reads_wanted`].
+    /// The copy has caught up with the source, so serve the linearizable reads that wait for this request
+    /// number: see [`SourceWatch::reads_wanted`].
     ServeReads(u64),
     /// Record the result of a check of the source.
     Observed(Box<Observation>),
@@ -108,10 +113,12 @@ pub enum ImportNext {
     Answered(Vec<(LeaseId, i64)>),
 }
 
-/// Exists on members that were started with `--import-from`, and on those that lead an import or its watch.
+/// The local state of an import. It exists on members that were started with `--import-from`, and on any
+/// leader while an import runs or its source is watched.
 #[derive(Default)]
 pub(super) struct Importer {
-    /// Without a driver, the leader can only record why the import does not advance.
+    /// Whether this member has `--import-from`, and so can reach the source. If not, it can only record why
+    /// the import does not advance.
     has_driver: bool,
     term: Term,
     stage: Stage,
@@ -161,8 +168,10 @@ fn reads_keys(read: &Read) -> bool {
 }
 
 impl Replica {
-    /// Makes an unused cluster import, and this member continue an import when it leads. The driver
-    /// must perform [`Job::Import`]. Call it before the first step.
+    /// Enables importing: a cluster without data begins an import, and this member continues one whenever it
+    /// leads.
+    ///
+    /// The driver must perform [`Job::Import`]. Call this before the first step.
     pub fn enable_import(&mut self) {
         self.importer = Some(Importer { has_driver: true, ..Importer::default() });
     }
@@ -209,7 +218,10 @@ impl Replica {
             || self.is_importing() && self.state().source_watch().is_some_and(lacks_users)
     }
 
-    /// Like [`Self::import_hides_keys`], but `root` can save a complete copy, which may be the last one.
+    /// Whether a snapshot download is refused during an import.
+    ///
+    /// This is less strict than [`Self::import_hides_keys`]: `root` may save a complete copy of the source,
+    /// because no other copy may be left.
     #[must_use]
     pub fn import_forbids_snapshot(&self) -> bool {
         let state = self.state();
@@ -223,7 +235,8 @@ impl Replica {
             && (self.state().live_import().is_none() || self.state().has_partial_import())
     }
 
-    /// Keys cannot be read while they are incomplete, nor be watched while they may be loaded again.
+    /// Whether the import forbids this read. Keys cannot be read while the copy is incomplete. They cannot be
+    /// watched until the import is finished, because it may reload the whole store.
     pub(super) fn import_forbids(&self, read: &Read) -> bool {
         match read {
             _ if !self.is_importing() => false,
@@ -375,7 +388,7 @@ impl Replica {
         for &(id, seconds) in left {
             if let (Some(ttl), Ok(seconds)) = (state.imported_lease_ttl(id), u64::try_from(seconds))
             {
-                // The source rounds down.
+                // Add a second, because the source rounds the remaining TTL down.
                 self.leases.prolong(id, ttl.min(seconds + 1));
             }
         }

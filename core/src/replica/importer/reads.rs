@@ -1,9 +1,11 @@
-//! Linearizable reads while the source still accepts writes.
+//! Linearizable reads during a live import, while the source (the etcd cluster that is being copied) still
+//! accepts writes.
 //!
 //! The copy always lags, so such a read waits until the leader has caught up with the source once more.
-//! After its read-index round, the read takes the number after [`SourceWatch::reads_wanted`]. The entry
-//! that asks for this number was not committed when the read began, and the leader reads the source's
-//! revision only after it has applied that entry.
+//! Members request that with numbered `WantReads` entries. After its read-index round, a read waits for the
+//! number after [`SourceWatch::reads_wanted`]. The entry with this number was not committed when the read
+//! began, and the leader reads the source's revision only after it has applied that entry. So that revision
+//! includes every write that preceded the read.
 //!
 //! [`SourceWatch::reads_wanted`]: crate::store::live_import::SourceWatch::reads_wanted
 
@@ -16,7 +18,7 @@ use crate::store::command::Body;
 use crate::store::live_import::Command;
 use crate::time::{Duration, Instant};
 
-/// When a request that has not been applied is proposed again.
+/// The delay before a `WantReads` command that has not been applied is proposed again.
 const RETRY: Duration = Duration::from_millis(500);
 
 /// The reads that wait for the source.

@@ -42,7 +42,7 @@ pub(crate) struct ClusterClock {
     is_known: bool,
     /// The time reported by a peer whose log was behind, and when the report arrived.
     rumour: Option<(WallTime, Instant)>,
-    /// The last entry of the member that has reported it.
+    /// The last log entry of the peer that reported `rumour`.
     rumour_from: Position,
 }
 

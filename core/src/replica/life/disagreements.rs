@@ -1,7 +1,8 @@
 //! Differences between state hashes that no quorum resolves, as when the third of three members is down.
 //!
-//! No member can repair itself then (`reports`), so each of the two shows the `CORRUPT` alarm. That alarm is
-//! not replicated, rejects no request, and ends with the difference.
+//! Neither of the two differing members knows that it is the wrong one, so neither repairs itself (see
+//! `reports`), and both show the `CORRUPT` alarm. That alarm is not replicated, rejects no request, and ends
+//! with the difference.
 
 use alloc::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use crate::identity::MemberId;
 use crate::raft::Index;
 use crate::time::{Duration, Instant};
 
-/// A connected quorum decides well within this time.
+/// How long a mismatch must last to be reported. A connected quorum would have resolved it well before.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// For each peer whose state hash differs: the index of the latest mismatch, and the time of the first.

@@ -29,8 +29,8 @@ const FAREWELL_TIMEOUTS: u32 = 5;
 /// A peer that reports the removal while this member has a leader has started its own cluster
 /// (`--force-new-cluster`). If this member had a leader before the first report, its cluster was never lost,
 /// and it continues. If its cluster recovered only afterwards, it exits, because both clusters would accept
-/// writes under one ID (etcd exits in both cases). Between members of 0.4.0 or later, the host reports such a
-/// removal only after this history has yielded.
+/// writes under one ID (etcd exits in both cases). Between members of 0.4.0 or later, the network layer
+/// passes such a report on only after this member's cluster has given way to the forced one.
 ///
 /// # Invariants
 /// - The members in `heard_from` were voters when they reported the removal.

@@ -4,9 +4,9 @@
 //! that joins, for one that repairs itself, and for an initial member, which may start long after the
 //! others.
 //!
-//! The proof is a command of this member in its own log: it follows everything that was committed
-//! before the member's first start. The proof survives a restart (see `origin`), so a member that has
-//! caught up once needs no quorum for serializable reads.
+//! A member has caught up once its log holds a command that it proposed itself, because that command follows
+//! everything that was committed before the member's first start. This proof survives a restart (see
+//! `origin`), so a member that has caught up once needs no quorum for serializable reads.
 
 use super::origin::Bootstrap;
 use crate::plant::Bug;
@@ -47,8 +47,11 @@ impl Replica {
         !self.is_repairing() && self.life.is_some_and(|life| life.is_founder)
     }
 
-    /// Proposes a command if reads wait for one, and none is on its way. Usually the member's
-    /// publication is that command. A self-repair proposes its own.
+    /// Proposes a harmless command to prove that this member has caught up, if reads wait for that and no
+    /// other command is pending.
+    ///
+    /// Usually the command that publishes the member's name and client URLs is the proof. A self-repair
+    /// proposes its own.
     pub(crate) fn advance_joining(&mut self, effects: &mut Effects) {
         let is_wanted = self.early.len() > 0 && !self.has_joined() && !self.is_repairing();
         let follows =

@@ -1,14 +1,16 @@
 //! Which [format level](crate::format) each member supports, and when the cluster may use it.
 //!
-//! The leader raises the level to [`Level::AUTOMATIC`] as soon as all members support that. A higher
-//! level ends the way back to the previous version, so it also needs one of three reasons:
+//! The leader raises the level to [`Level::AUTOMATIC`] as soon as all members support that. A higher level
+//! *finalizes* the upgrade: a rollback to the previous version becomes impossible. So it also needs one of
+//! three reasons:
 //!
 //! - The cluster is new: this version bootstrapped it empty, and no older one has taken part.
 //! - An operator has asked a member to finalize the upgrade.
 //! - Every member has run this version for as long as the most cautious member demands.
 //!
-//! None of this can be replicated state, because the previous version must still read the log. Each
-//! member keeps its own [`Tenure`] on disk, and sends its [`Readiness`] to the others once a second.
+//! None of this can be replicated state, because the previous version must still read the log. Each member
+//! keeps its own [`Tenure`] (how long it has run this version, and whether the cluster is new) on disk, and
+//! sends its [`Readiness`] to the others once a second.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -30,7 +32,7 @@ use crate::time::{Duration, Instant};
 pub const FINALIZE_AFTER_DEFAULT: Duration = Duration::from_secs(72 * 60 * 60);
 /// How often a member sends its [`Readiness`].
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// The running time is written to disk at least this often. A restart forgets the rest.
+/// The running time is written to disk at least this often. A restart loses the time since the last write.
 const NOTE_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 /// What a member reports while the cluster uses a lower level than the member supports.
@@ -51,7 +53,8 @@ pub struct Readiness {
 pub struct Levels {
     member: MemberId,
     supported: Level,
-    /// Only of connected peers: one that is down may come back as an older version.
+    /// What the connected peers have reported. A peer that is down is forgotten, because it may come back as
+    /// an older version.
     reported: BTreeMap<MemberId, (Level, Option<Readiness>)>,
     /// The last raise that this member put into its log, and in which term.
     proposed: Option<(Term, Level)>,
@@ -114,8 +117,8 @@ impl Levels {
         })
     }
 
-    /// How long it takes until the upgrade is finalized without a request. None if a member is
-    /// unreachable, runs an older version, or never wants that.
+    /// The time until the upgrade is finalized automatically. None if a member is unreachable, runs an older
+    /// version, or has disabled automatic finalization.
     #[must_use]
     pub fn time_left(&self, state: &State, now: Instant) -> Option<Duration> {
         let all = self.readiness_of_all(state, now)?;
@@ -215,7 +218,7 @@ impl Levels {
         self.proposed = Some((term, level));
     }
 
-    /// Whether the cluster uses a lower level than this member supports, and it needs a reason to rise.
+    /// Whether this member supports a level that the cluster can reach only by finalizing the upgrade.
     fn is_pending(&self, state: &State) -> bool {
         self.supported > Level::AUTOMATIC.max(state.level())
     }

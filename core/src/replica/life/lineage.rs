@@ -1,4 +1,8 @@
 //! What a replica knows about its [history](crate::history).
+//!
+//! A *history* is a cluster's log since a bootstrap, a restore or `--force-new-cluster`. It is identified by
+//! the *cluster key*, which its first leader generates and commits. Its *foundation* is the state that it
+//! began with: empty, or restored.
 
 use crate::format::Level;
 use crate::history::{Foundation, Root, Stage, Standing};
@@ -14,7 +18,8 @@ pub(crate) enum Beginning {
     Known(Foundation),
     /// It has served under a version before 0.3.0, which generates no cluster key if it has a peer secret.
     OlderVersion,
-    /// It joins or repairs itself, and an earlier start has received the beginning of such a log.
+    /// The member joins or repairs itself. Before its last restart, a leader sent it the start of a log with
+    /// this foundation.
     Received(Foundation),
     /// It joins, or repairs itself.
     Unknown,
@@ -33,7 +38,8 @@ impl Replica {
             (None, Beginning::Known(foundation)) => {
                 Stage::Initial { foundation, proposed: self.proposed_key(), confirmed: None }
             }
-            // Without data it may be an initial member of a cluster that this version leads.
+            // Only a member with data counts as upgraded. An empty one may be an initial member of a new
+            // cluster whose leader runs this version.
             (None, Beginning::OlderVersion) if self.is_upgrading() && !state.is_unused() => {
                 Stage::Upgraded { proposed: self.proposed_key() }
             }
@@ -42,7 +48,7 @@ impl Replica {
         Standing::new(stage, state.revision(), self.machine.applied().index.0)
     }
 
-    /// The state that its log begins with, if an earlier start has received that from a leader.
+    /// The state that this member's log begins with, if a leader sent that before the member's last restart.
     #[must_use]
     pub fn received_foundation(&self) -> Option<Foundation> {
         match self.beginning {
@@ -51,7 +57,7 @@ impl Replica {
         }
     }
 
-    /// How many writes have changed keys of either API. Those that cannot be applied for lack of a leader
+    /// How many writes have changed v2 or v3 keys. While there is no leader, all unapplied writes together
     /// count as one.
     #[must_use]
     pub fn key_writes(&self) -> u64 {
@@ -70,8 +76,9 @@ impl Replica {
     /// The cluster key that a leader proposes, given a random one.
     #[must_use]
     pub fn first_key(&self, random: PeerKey) -> PeerKey {
-        // A late initial member of an older version's cluster begins no history. If its key said so,
-        // the upgraded members that have not received the key would refuse it.
+        // An initial member that starts late may lead a cluster that an older version has already used. Its
+        // key must not claim a new, empty history, or the upgraded members that have not received the key yet
+        // would refuse to talk to this member.
         let is_inherited =
             self.levels.is_upgraded() && (!self.state().is_unused() || self.has_unapplied_writes());
         match self.beginning {

@@ -10,7 +10,10 @@
 //! A command of this member in its own log proves that it had a leader, and has everything that was committed
 //! earlier. From then on the log is sufficient, and the record is removed.
 //!
-//! A self-repair reinitializes the data directory, with a record that says so (`recovery::repair`).
+//! A self-repair (see `recovery::repair`) moves damaged files away to fetch the data from the leader. It
+//! reinitializes the data directory, with a record that says so.
+//!
+//! A *checkpoint* is a Raft snapshot on disk. An *incarnation* numbers one start of a member.
 //!
 //! # Invariants
 //!
@@ -52,8 +55,10 @@ impl Bootstrap {
     /// The log position of the restored state from which a cluster is bootstrapped.
     pub const FOUNDED_BEHIND: Position = Position { term: FIRST_TERM, index: Index(1) };
 
-    /// The same for a cluster that keeps its ID, and whose clients have seen this term. Some clients
-    /// take a lower term for a stale member. In every other log, the first entry has the first term.
+    /// Like `FOUNDED_BEHIND`, for a cluster that keeps its ID and whose clients have already seen `term`.
+    ///
+    /// The log starts in that term, because some clients treat a member with a lower term as stale. Every
+    /// other log starts in term 1.
     #[must_use]
     pub fn continuing(term: Term) -> Position {
         Position { term: term.max(FIRST_TERM), ..Self::FOUNDED_BEHIND }

@@ -1,5 +1,8 @@
 //! What a replica tracks about its peers: since when they are connected, and which entries they have
 //! acknowledged.
+//!
+//! An *incarnation* numbers one start of a member. A member *publishes* itself by committing its name and
+//! client URLs.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -119,8 +122,10 @@ impl Replica {
         self.advance_first_election();
     }
 
-    /// Takes the incarnation from the handshake of a peer that has connected. Without it, a member below
-    /// format level 4 sets its state aside before every snapshot.
+    /// Records the incarnation from the handshake of a peer that has connected.
+    ///
+    /// Below format level 4, it helps to rule out that the peer's snapshot lacks writes that this member has
+    /// applied. Without it, the member saves a copy of its state before it installs any snapshot.
     pub fn note_incarnation(&mut self, peer: MemberId, incarnation: Incarnation) {
         self.storage.peer_starts.connected(peer, incarnation);
     }

@@ -1,4 +1,11 @@
 //! From a data directory to a running replica.
+//!
+//! A *checkpoint* is a Raft snapshot on disk. The `origin` file records whether the member bootstrapped or
+//! joined its cluster. The `mark` file holds a *note* of the newest durable WAL record, which reveals a
+//! truncated WAL. An *incarnation* numbers one start.
+//!
+//! A *forced start* is one with `--force-new-cluster`, which begins a new *history* (line of committed
+//! entries). A *self-repair* moves damaged files to `set-aside/`, and fetches the data from the leader.
 
 mod alone;
 mod assembly;
@@ -70,12 +77,13 @@ pub struct Recovery {
     origin: Option<Origin>,
     /// The content of the `mark` file.
     remembered: Option<Remembered>,
-    /// The checkpoint that was loaded, if it is the state that the cluster was restored to.
+    /// The hash of the loaded checkpoint, if that is the state that the cluster was restored to.
     restored: Option<Foundation>,
-    /// The members that were restored to it. One that joins later may be sent the same checkpoint.
+    /// The members listed in the loaded checkpoint. They tell a restored member from one that joined later
+    /// and was sent the same checkpoint.
     restored_members: Vec<MemberId>,
     alone: bool,
-    /// What a forced start has found.
+    /// The cluster as it was before a forced start changed it.
     former: Option<Former>,
     repairs: bool,
     skips_covered: bool,
@@ -211,8 +219,10 @@ impl Recovery {
         self.next_announcing(bytes, &mut |_| {})
     }
 
-    /// The same, but before any long work `announce` is called with the read that this step is going
-    /// to ask for, unless it finds damage. The driver can then read while the work goes on.
+    /// Like `next`, but lets the driver read ahead.
+    ///
+    /// Before any long work, `announce` is called with the read that this step will request unless it finds
+    /// damage. The driver can start that read while the work goes on.
     pub fn next_announcing(
         &mut self,
         bytes: Option<Bytes>,
@@ -234,7 +244,8 @@ impl Recovery {
         })
     }
 
-    /// The damage for which a self-repair begins with the writes of the last step. It is returned once.
+    /// If the writes of the last step begin a self-repair, the damage that caused it. It is returned only
+    /// once.
     pub fn take_repair_cause(&mut self) -> Option<RecoveryError> {
         self.repair_cause.take()
     }
@@ -350,8 +361,8 @@ impl Recovery {
         if let Some(flags) = self.origin.take_if(|_| Bug::LaterFlags.is_planted()) {
             origin.bootstrap.members = flags.bootstrap.members;
         }
-        // A start that crashed right after writing the record did not persist its incarnation, and the clock
-        // may have gone back since.
+        // The recorded first incarnation must not exceed the current one. Incarnations come from the clock,
+        // which may have gone back since a start that wrote `origin` and crashed before it persisted its own.
         origin.incarnation = origin.incarnation.min(self.options.incarnation);
         self.origin = Some(origin);
         self.remember()
@@ -398,7 +409,7 @@ impl Recovery {
         }
     }
 
-    /// The end of the log is durable: see [`Remembered::restarted`].
+    /// Updates the `mark` file, now that the end of the WAL is durable: see [`Remembered::restarted`].
     fn update_mark(
         &mut self,
         replayed: Box<Replayed>,
@@ -408,7 +419,8 @@ impl Recovery {
             return self.finish(*replayed, *recovered);
         };
         let end = recovered.wal.mark();
-        // Only a forced start accepts a loss. The note must show it until the new history is durable.
+        // Only a forced start gets here with a truncated WAL. The note must keep showing that loss until the
+        // new history is durable, so that a normal start after a crash still detects it.
         let has_loss = note.is_ahead_of(end.record, &self.found);
         let note = if has_loss { note.without_repair() } else { note.restarted(end) };
         (self.remembered, self.stage) = (Some(note), Stage::Marking(replayed, recovered));

@@ -1,4 +1,5 @@
-//! The end of a self-repair (see `recovery::repair` for its beginning).
+//! The end of a self-repair, in which a member has *set aside* its damaged files (moved them to `set-aside/`)
+//! and fetches the data from the leader. See `recovery::repair` for the beginning.
 //!
 //! The member cannot know how much it had acknowledged. So it proposes a command of its own: once that
 //! is applied, the member has everything that was committed before. Until then it neither votes nor
@@ -15,7 +16,8 @@ const PATIENCE: Duration = Duration::from_secs(10);
 
 /// A self-repair that is not complete.
 pub(crate) struct Repair {
-    /// When the command is proposed again. It may be lost, or be hidden by a snapshot.
+    /// When the command is proposed again. It may have been lost, or have arrived unnoticed inside a
+    /// snapshot.
     next_attempt: Instant,
     /// When the lack of a leader is reported. None once it was.
     stalls_at: Option<Instant>,
@@ -24,7 +26,8 @@ pub(crate) struct Repair {
 impl Repair {
     pub(crate) fn begin(now: Instant, raft: &mut raft::Raft) -> Self {
         if !Bug::EarlyRepairVote.is_planted() {
-            // The driver reports the repair. The notice of an outdated directory would mislead.
+            // Discard Raft's notice, which would suggest an outdated data directory. The driver reports the
+            // repair itself.
             raft.lost_everything(now, &mut raft::Output::default());
         }
         Self { next_attempt: now, stalls_at: Some(now + PATIENCE) }
@@ -48,7 +51,8 @@ impl Replica {
         self.storage.outvoted.note(numbers.into_iter().collect());
     }
 
-    /// Why this member, which a quorum has outvoted, cannot set its state aside and take the leader's.
+    /// Why this member, whose state differs from the quorum's, cannot set that state aside and install the
+    /// leader's snapshot.
     #[must_use]
     pub fn repair_obstacle(&self) -> Option<&'static str> {
         self.storage.outvoted.obstacle(&self.raft)

@@ -217,7 +217,7 @@ impl Replica {
         let (now, is_leader) = (self.now.monotonic, self.raft.leader() == Some(from));
         let is_behind = !is_leader && report.last() < self.raft.last();
         match report.time.filter(|_| self.raft.role() != RoleName::Leader) {
-            // It may not know yet that the time was corrected.
+            // A peer whose log is behind may have missed a correction of the cluster time.
             Some(time) if is_behind => self.clock.on_rumour(now, time, report.last()),
             Some(time) => self.clock.on_told(now, time, is_leader),
             None => {}

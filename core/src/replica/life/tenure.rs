@@ -1,7 +1,8 @@
-//! What a member remembers about the time since an older version last used its data directory.
+//! A member's *tenure*: how long it has run this version, and whether an older one has run in its cluster.
+//! That decides when an upgrade is finalized.
 //!
-//! It is stored at the end of each slot of the `mark` file. Older versions ignore those bytes, and
-//! overwrite them when they run. So a member that is rolled back forgets its tenure.
+//! It is stored at the end of both slots of the `mark` file, which records the end of the WAL. Older versions
+//! ignore those bytes, and overwrite them when they run. So a member that is rolled back forgets its tenure.
 //!
 //! ```text
 //! tenure   format level (1)  provenance (1)  native (1)  running time in seconds (8)  CRC (4)
@@ -51,7 +52,8 @@ impl Tenure {
         out
     }
 
-    /// None if the bytes are absent or damaged. Those of another level begin a new tenure.
+    /// None if the bytes are absent or damaged. If a version with another format level wrote them, the tenure
+    /// starts over.
     pub(crate) fn decode(bytes: &Bytes) -> Option<Self> {
         let mut reader = Reader::new(bytes.clone());
         let (level, provenance) = (reader.u8().ok()?, reader.u8().ok()?);

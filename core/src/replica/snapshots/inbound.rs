@@ -1,6 +1,9 @@
 //! Receives a snapshot, verifying and writing each chunk as it arrives. Module `loading` then builds the
 //! state.
 //!
+//! The snapshot is stored as a *checkpoint* file, which is *published* by renaming it to its final name. Its
+//! *placeholder* is its state without the keys, used until the file is loaded.
+//!
 //! Chunks are accepted only in order. Any other chunk is answered with the current offset, from which the
 //! leader resumes. Only bytes on disk are acknowledged, so the leader's window bounds the memory used here,
 //! however slow the disk is. The file is published only when it is complete and its checksums match, so an

@@ -81,7 +81,8 @@ impl Loading {
         }
     }
 
-    /// Requests the next piece, or builds a slice of the state. Returns the state when it is complete.
+    /// Requests the next read of the file or, after the last one, builds a limited part of the state. Returns
+    /// the state when it is complete.
     pub(crate) fn advance(
         &mut self,
         now: Instant,

@@ -31,7 +31,7 @@ const KEPT_FOR: Duration = Duration::from_secs(30);
 /// entries while it loads.
 const LOADED_BYTES_PER_SECOND: u64 = 50 << 20;
 
-/// A published checkpoint.
+/// A checkpoint (a Raft snapshot on disk) that is complete and has its final name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Published {
     pub(crate) at: Position,

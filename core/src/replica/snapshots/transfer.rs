@@ -1,4 +1,7 @@
 //! Coordinates writing checkpoints, sending them to followers, and receiving snapshots from the leader.
+//!
+//! A *checkpoint* is a Raft snapshot on disk. It is *published* by renaming the complete file to its final
+//! name. A member is *fenced* while its state is known to differ from the quorum's.
 
 use bytes::Bytes;
 
@@ -23,8 +26,8 @@ pub(crate) struct Transfers {
     pub(crate) outbound: Outbound,
     inbound: Option<Inbound>,
     attempts: u64,
-    /// An outvoted state is still to be set aside, or a snapshot is being loaded: no checkpoint
-    /// begins, and no snapshot is completed.
+    /// While set, no checkpoint begins and no received snapshot is completed: for example, until a diverged
+    /// state is saved to `set-aside/`, or while a snapshot is being loaded.
     pub(crate) is_held_back: bool,
 }
 

@@ -10,8 +10,8 @@ use crate::raft::{Entry, Index, Position};
 use crate::replica::{Effect, Effects, ReadId};
 
 impl Storage {
-    /// Keeps the WAL after the oldest of these entries that fits in `bytes_max`. Nothing is kept
-    /// while disk space is short.
+    /// Retains the WAL after the oldest `wanted` index for which that takes at most `bytes_max`. Nothing is
+    /// retained while disk space is short.
     pub(in crate::replica) fn keep_for_backup(
         &mut self,
         wanted: impl Iterator<Item = Index>,
@@ -36,7 +36,7 @@ impl Storage {
         Some((id, read))
     }
 
-    /// The entries that such a read has returned. Empty if it has failed.
+    /// Decodes the result of a read that `read_entries` started. Empty if the read has failed.
     pub(in crate::replica) fn decode_entries(
         &self,
         read: DiskRead,

@@ -25,11 +25,11 @@ pub(crate) enum Purpose {
     Received(Attempt, u64),
     /// The snapshot that the leader sent is complete.
     ReceivedPublished(Attempt),
-    /// The copy of an outvoted state.
+    /// Saves this member's state, which differs from the quorum's, before a snapshot replaces it.
     Outvoted,
     /// Removes files that are no longer needed.
     Removal,
-    /// Updates the `mark` file.
+    /// Updates the `mark` file, which records the newest durable WAL record.
     Note,
     /// Checks for free disk space.
     Room,

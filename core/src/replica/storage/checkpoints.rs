@@ -1,4 +1,4 @@
-//! Schedules and writes checkpoints, and removes the superseded ones.
+//! Schedules and writes checkpoints (Raft snapshots on disk), and removes the superseded ones.
 //!
 //! A checkpoint is due when it would make a restart much shorter: see module `restart_cost`. The state is
 //! serialized in chunks, at most two ahead of the disk, while commands continue to be applied. The covered
@@ -24,7 +24,10 @@ const RETRY_AFTER: Duration = Duration::from_secs(30);
 const FULL_RETRY: Duration = Duration::from_secs(1);
 /// When disk space is low, an early checkpoint must free more than `log_bytes_min` divided by this.
 const SHORT_PART: u64 = 32;
-/// A cluster key is among the first entries, except under a leader before 0.3.0 that has a peer secret.
+/// For how many entries a restored checkpoint is kept while the cluster has no key.
+///
+/// The first leader normally commits that key at once, but a version before 0.3.0 with a peer secret never
+/// does.
 const KEYLESS_ENTRIES_MAX: u64 = 1_000;
 
 /// Limits the WAL retained for a follower that receives a snapshot, as a multiple of `log_bytes_min` or of
@@ -145,14 +148,15 @@ impl Checkpoints {
             log_bytes: load.log,
             entries: applied.index.0.saturating_sub(base.0),
         };
-        // Until there is a cluster key, only the restored checkpoint tells a restart which history to accept.
+        // Keep the restored checkpoint until the cluster key is applied. Before that, a restarted member has
+        // only this checkpoint's hash to recognize the peers that were restored with it.
         let keeps_restored = Bootstrap::is_initial_state(self.base())
             && state.cluster_key().is_none()
             && restart.entries < KEYLESS_ENTRIES_MAX;
         let is_useful = frees || restart.is_excessive(state.bytes(), self.log_bytes_min);
         let due = self.is_wanted || is_useful && !keeps_restored;
         let begins = due && now >= self.not_before && self.taking.is_none();
-        // Recovery would take a checkpoint of the first entry for a restored one.
+        // Never take a checkpoint at index 1, which recovery would mistake for a restored state.
         if !begins || applied.index <= base || Bootstrap::is_initial_state(applied) {
             return;
         }

@@ -1,8 +1,8 @@
 //! The log lane: the queue of Raft's batches for the WAL.
 //!
-//! A batch gets its ticket at once, in order, but is written only when preallocated ("prepared") space is
-//! available. So an append never fails on a full disk: the messages that depend on it just wait. The bulk
-//! lane preallocates space ahead of the writer.
+//! A batch gets its ticket (its sequence number) at once, but is written only when preallocated ("prepared")
+//! space is available. So an append never fails on a full disk: the messages that depend on it just wait. The
+//! bulk lane, the disk queue for background writes, preallocates space ahead of the writer.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;

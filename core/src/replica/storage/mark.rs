@@ -4,8 +4,12 @@
 //! writes a note, in place. No client write waits for it, and it may lag by that second. The member refuses
 //! to start with a WAL that ends before the noted record (`recovery`).
 //!
-//! The same note holds what a start needs to judge a damaged WAL (*details*). The prepared length of a
-//! segment is noted before the WAL uses that space, which is far ahead of the writer.
+//! A note also holds what recovery needs to judge a damaged WAL (*details*). That includes the preallocated
+//! (*prepared*) length of a segment, which is noted before the WAL uses that space.
+//!
+//! A state is *set aside* by saving it under `set-aside/` before the leader's snapshot replaces it. The
+//! *tenure* says how long the member has run this version. A *forced start* is one with
+//! `--force-new-cluster`.
 //!
 //! ```text
 //! mark     slot (512) | slot (512)
@@ -49,8 +53,10 @@ const ONLY_COPY_OFFSET: usize = 400;
 const SET_ASIDE_OFFSET: usize = 412;
 /// Where [`Remembered::precautions`] lies. Versions before 0.5.0 ignore it.
 const PRECAUTIONS_OFFSET: usize = 432;
-/// Set in the stored record number while a note has [`Remembered::only_copy`]. Versions before 0.4.0 would
-/// let a snapshot replace that copy. With this bit they take the WAL for truncated, and do not run on it.
+/// A bit that is set in the stored record number while a note has [`Remembered::only_copy`].
+///
+/// This member may then hold the only copy of some writes, and versions before 0.4.0 would let a snapshot
+/// replace it. The bit makes the WAL look truncated to them, so they refuse to run on it.
 const ROLLBACK_GUARD: u64 = 1 << 62;
 /// The minimum interval between two routine notes.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -68,7 +74,8 @@ pub(crate) struct Remembered {
     pub(crate) tenure: Option<Tenure>,
     /// The commit index at which the member found that the leader lacks some of its committed writes.
     pub(crate) only_copy: Option<Index>,
-    /// This state is set aside and not replaced yet. While the copy exists, a restart need not make another.
+    /// The state that has been set aside, but that no snapshot has replaced yet. While that copy exists, a
+    /// restart need not make another.
     pub(crate) set_aside: Option<SavedState>,
     pub(crate) precautions: Precautions,
 }
@@ -126,13 +133,16 @@ impl Remembered {
         self.details.into_iter().flat_map(|it| it.prepared).filter(|extent| extent.segment > 0)
     }
 
-    /// Whether the WAL had more than `found`, whose newest intact record has this number.
+    /// Whether this note proves that WAL data is lost. `found` lists the files on disk, and `record` is the
+    /// number of their newest intact record.
     pub(crate) fn is_ahead_of(self, record: u64, found: &[Found]) -> bool {
         self.mark.record > record || truncations(self, found).next().is_some()
     }
 
-    /// The note that a start writes once it has proved that the WAL ends at `mark`. A start removes
-    /// or reuses segments that hold no record, so their lengths must not count any longer.
+    /// The note that recovery writes once the WAL is known to be durable up to `mark`.
+    ///
+    /// It clears the prepared lengths. A start removes or reuses segments that hold no record, which would
+    /// otherwise look like a truncation.
     pub(crate) fn restarted(self, mark: Mark) -> Self {
         let details = self.details.map(|it| Details { prepared: Default::default(), ..it });
         Self { number: self.number + 1, mark, details, ..self }
@@ -145,7 +155,8 @@ impl Remembered {
         Self { number: self.number + 1, details, ..self }
     }
 
-    /// The note that a forced start writes once its entries are durable. No other member could repair it.
+    /// The note that a forced start writes once its entries are durable. It forbids a self-repair, because no
+    /// other member is left to supply the data.
     pub(crate) fn forced(self, identity: Identity, mark: Mark, tenure: Tenure) -> Self {
         let details = Some(Details { cluster: identity.cluster, ..Details::default() });
         Self {
@@ -321,7 +332,8 @@ impl Notes {
         }
     }
 
-    /// Removes the record once the commit index has passed it, which allows a rollback again.
+    /// Clears `only_copy` once the commit index has passed it. Versions before 0.4.0 can then run on this
+    /// directory again.
     pub(crate) fn expire_only_copy(&mut self, committed: Index) {
         if self.only_copy.take_if(|recorded| *recorded < committed).is_some() {
             self.next_at = Instant(0);
@@ -396,8 +408,9 @@ impl Notes {
         is_noted && core::mem::take(&mut self.is_awaited)
     }
 
-    /// There was no space for the file. Returns true if the WAL has waited for it: it continues
-    /// without the note, because only writes to the WAL can free space.
+    /// Handles a note that failed on a full disk. Returns true if the WAL was waiting for it.
+    ///
+    /// The WAL then continues without the note, because the deletions that free space must be logged first.
     pub(crate) fn failed(&mut self) -> bool {
         self.is_under_way = false;
         self.newest.mark = Mark::default();

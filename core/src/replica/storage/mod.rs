@@ -1,4 +1,4 @@
-//! A replica's disk: both lanes, the checkpoint files, and disk reads.
+//! A replica's disk: its two write queues (*lanes*), the checkpoint files (Raft snapshots), and disk reads.
 //!
 //! The log lane carries the WAL writes that Raft messages wait for, and the bulk lane everything large. This
 //! module enforces the order between the two: a checkpoint is verified before the WAL that it covers is
@@ -124,8 +124,8 @@ impl Storage {
         self.transfers.outbound.review(now, recent, |member| raft.match_index(member));
         self.cut_leftovers(raft, effects);
         self.log.write_held(effects);
-        // The commit index would be wrong here. An entry committed in this turn may not be written yet, while
-        // the disk still holds an older entry at its index.
+        // Record the applicable index, not the commit index. A newly committed entry may not be written yet,
+        // while the disk still holds an older entry at its index.
         if let Some(gap) = self.log.close_gap(now, raft.applicable_index()) {
             self.log.submit(gap, effects);
         }
@@ -200,7 +200,8 @@ impl Storage {
         })
     }
 
-    /// An outvoted state is set aside once the snapshot that replaces it begins to arrive.
+    /// If this member's state differs from the quorum's, saves it under `set-aside/` once the snapshot that
+    /// replaces it begins to arrive.
     fn set_outvoted_aside(
         &mut self,
         now: Instant,
@@ -227,7 +228,7 @@ impl Storage {
         }
     }
 
-    /// Sets the tenure that the next note holds.
+    /// Sets the tenure (how long this version has run here) for the next update of the `mark` file.
     pub(super) fn note_tenure(&mut self, tenure: Option<Tenure>) {
         self.notes.tenure = tenure;
     }
@@ -349,7 +350,7 @@ impl Storage {
         self.enter_segment(raft, effects);
     }
 
-    /// Completes that switch by writing an empty batch to the new segment.
+    /// Completes the switch that `leave_segment` began, by writing an empty batch to the new segment.
     fn enter_segment(&mut self, raft: &Raft, effects: &mut Effects) {
         if self.leaving.is_some() && self.log.wal.begins_segment() {
             let commit_index = raft.applicable_index();

@@ -6,8 +6,8 @@
 //! that they have accepted in the meantime are not merged. The last entries begin a new
 //! [history](crate::history).
 //!
-//! Recovery writes those entries itself. The peers yield as soon as they learn of the new history, so no
-//! crash after that may lead back to the old one.
+//! Recovery makes those entries durable before the replica starts. The former peers give up the old history
+//! as soon as they learn of the new one, so a later crash must not take this member back to it.
 
 use alloc::vec::Vec;
 
@@ -68,8 +68,10 @@ pub(crate) fn batch(
     Ok(LogBatch { hard_state, reset: None, entries, commit_index })
 }
 
-/// The writes that make `batch` durable, and the note that the `mark` file has afterwards. `found` is its
-/// note so far, unless the file is missing or damaged.
+/// Returns the writes that make `batch` durable, and the new content of the `mark` file, which records the
+/// end of the WAL.
+///
+/// `found` is that file's current content, or None if it is missing or damaged.
 pub(super) fn persist(
     batch: &LogBatch,
     wal: &mut Wal,

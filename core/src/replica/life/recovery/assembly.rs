@@ -37,8 +37,9 @@ pub(crate) struct Parts {
 }
 
 impl Recovery {
-    /// The tenure from the `mark` file, or an initial one. Without that file, no version has run here for
-    /// more than a moment.
+    /// This member's upgrade record (`Tenure`) from the `mark` file, or an initial one.
+    ///
+    /// That file is written soon after the first start, so without it no version has run here for long.
     fn tenure(&self, has_checkpoint: bool) -> Tenure {
         let provenance = match (self.remembered, &self.origin) {
             (Some(note), _) => return note.tenure.unwrap_or_default(),
@@ -107,7 +108,8 @@ impl Recovery {
                 alone::batch(&state, identity.member, term, applied.index, self.options.seed)?;
             first = Some(LogBatch { reset: is_anew.then_some(applied), ..batch });
         } else if first.is_none() && is_anew && Bootstrap::is_initial_state(applied) {
-            // Any other checkpoint came from a leader, whose log has the entry after it.
+            // Only a restored checkpoint gets a locally written first entry. Any other checkpoint came from a
+            // leader, which also sends the entry after it.
             first = Some(origin::batch_behind(applied));
         }
         if let Some(batch) = &first {

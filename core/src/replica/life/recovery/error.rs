@@ -1,4 +1,7 @@
 //! Why a member cannot start, and what the operator can do about it.
+//!
+//! A *checkpoint* is a Raft snapshot on disk. The `mark` file records the end of the WAL. In a *self-repair*,
+//! a member moves its damaged files away and fetches the data from the leader.
 
 use alloc::string::{String, ToString};
 use core::fmt;
@@ -9,7 +12,7 @@ use crate::raft::Index;
 use crate::replica::life::origin::Bootstrap;
 use crate::wal;
 
-/// The checkpoint that a restore or a takeover writes.
+/// The checkpoint that a member starts from after a restore, or after taking over an etcd data directory.
 const RESTORED: File = File::Checkpoint(Bootstrap::FOUNDED_BEHIND.index.0);
 
 /// Why a data directory cannot be used.

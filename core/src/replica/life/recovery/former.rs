@@ -1,4 +1,7 @@
 //! What a data directory says about its cluster, before `--force-new-cluster` changes that.
+//!
+//! A *forced start* is one with that flag. A *history* is a cluster's log since a bootstrap, a restore or
+//! `--force-new-cluster`.
 
 use alloc::vec::Vec;
 

@@ -20,7 +20,8 @@ pub struct Options {
     pub seed: u64,
     /// The size of a log segment, see `limits`.
     pub segment_bytes: u64,
-    /// The minimum number of bytes that a routine checkpoint must replace: see `storage::restart_cost`.
+    /// A routine checkpoint (Raft snapshot on disk) is taken only if it makes at least this many bytes
+    /// obsolete: see `storage::restart_cost`.
     pub checkpoint_log_bytes: u64,
     /// A chunk of a checkpoint is closed when it holds this much, see `limits`.
     pub checkpoint_chunk_bytes: usize,
@@ -30,7 +31,7 @@ pub struct Options {
     pub snapshot_part_bytes: usize,
     /// How many past events are retained for v2 watches, see `limits`. The same for every member.
     pub v2_history_events: usize,
-    /// Keys that one slice of long work visits.
+    /// How many keys a long operation visits before it yields to the event loop.
     pub slice_keys: usize,
     /// `--max-request-bytes`
     pub request_bytes_max: usize,

@@ -1,5 +1,8 @@
 //! Self-repair: a member with a damaged WAL or checkpoint starts again without its data.
 //!
+//! The `mark` file records the newest durable WAL record, and the preallocated (*prepared*) segment lengths.
+//! The `origin` file records how the data directory was initialized.
+//!
 //! It keeps its identity, term and vote, and fetches everything else from the leader, like a member
 //! that joins. That is safe only if:
 //!
@@ -10,8 +13,8 @@
 //! The `repair` file is written first and removed last. A start that finds it repeats the steps
 //! between them. From then on the `origin` file tells every start that the data is incomplete.
 //!
-//! The damaged files are set aside, the `mark` last. Without a `mark`, a repeated start therefore
-//! finds only files that the repair itself has created.
+//! The damaged files are *set aside* (moved to `set-aside/`), the `mark` file last. So if a repeated start
+//! finds no `mark`, the remaining data files were created by the repair itself, and can be deleted.
 
 use alloc::vec::Vec;
 
@@ -35,7 +38,7 @@ pub(super) struct Assessment {
     pub(super) cause: RecoveryError,
     bootstrap: Bootstrap,
     survey: Survey,
-    /// The newest record is at least this one.
+    /// The number of the newest durable WAL record, according to the `mark` file.
     marked: u64,
     /// The newest segment that is missing or truncated; zero if there is none.
     truncated: u64,

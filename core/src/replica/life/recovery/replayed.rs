@@ -13,9 +13,10 @@ use crate::store::State;
 
 /// How many bytes of committed entries stay in memory after a start.
 const RECENT_BYTES_MAX: usize = 16 << 20;
-/// They take at most this fraction of the memory limit.
+/// Those entries also take at most the memory limit divided by this.
 const RECENT_PART: usize = 256;
-/// The same for v2's event history. The log does not say when a shortage of memory had trimmed it.
+/// During a replay, v2's event history takes at most the memory limit divided by this. The running member
+/// trims it when memory is short, but the log does not record when that happened.
 const V2_HISTORY_PART: usize = 32;
 
 /// The result of the replay so far.
