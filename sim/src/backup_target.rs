@@ -1,4 +1,7 @@
 //! A simulated backup target. The production code reaches it through [`Store`].
+//!
+//! A *piece* is a backup file: a full backup or a run of log entries. A *series* is a chain of pieces without
+//! gaps. A *task* is one job of a member at the target, such as an upload.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -43,7 +46,8 @@ pub(crate) struct Target {
     pub(crate) failure_rate: u64,
     /// The target rejects any write, even an empty one, after which it would hold more bytes than this.
     pub(crate) quota: Option<usize>,
-    /// The quota has rejected a floor marker, so deletions may look like data loss until one is stored.
+    /// The quota has rejected a floor marker, the empty file that records up to which index retention
+    /// deletes. So the deletions may look like data loss until such a marker is stored.
     pub(crate) lacks_floor: bool,
     /// For this many nanoseconds after its creation, an object can be neither deleted nor replaced.
     pub(crate) protection: u64,
@@ -91,7 +95,7 @@ impl Target {
         self.quota = Some(self.bytes() - excess);
     }
 
-    /// A client with this key file. Its last key encrypts.
+    /// A client that can decrypt with any of `keys`, and encrypts with the last one.
     pub(crate) fn client<'a>(&'a mut self, now: u64, keys: &'a [Key]) -> Client<'a> {
         Client {
             target: self,
@@ -110,7 +114,7 @@ impl Target {
     }
 }
 
-/// The request of an operator who copies a point's name from a refusal.
+/// The request of an operator who copies the name of a restore point from the error of a refused restore.
 pub(crate) fn as_advised(offer: PointName) -> Request {
     let name = PointName::parse(&offer.to_string()).expect("a printed name can be read");
     Request::new(Goal::Point(name))

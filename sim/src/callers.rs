@@ -17,7 +17,7 @@ use crate::chance::Chance;
 const USERS: [&str; 3] = ["root", "ann", "bob"];
 const ROLES: [&str; 3] = ["red", "blue", "guest"];
 const PATTERNS: [&str; 5] = ["/*", "/dir1/*", "/dir2*", "/dir3/file01", "/dir1"];
-/// How many worlds of 1,000 have users.
+/// How many seeds in 1,000 use v2 auth.
 const WORLDS: u64 = 250;
 
 /// Stands for an unknown user or invalid credentials. This caller has no permissions.
@@ -55,8 +55,8 @@ impl Callers {
         }
     }
 
-    /// Like `speak`, but for HTTP, where the claim's flags follow from the request. A user's password never
-    /// changes, so it is known which requests carry a wrong one.
+    /// Like `speak`, but for HTTP, where `Claim::slash` and `Claim::recursive` follow from the request. A
+    /// user's password never changes, so it is known which requests carry a wrong one.
     pub fn speak_over_http(&mut self, request: Request) -> Request {
         let spoken = self.speak(request);
         let caller = spoken.claim().map_or(Caller::Guest, |claim| claim.caller.clone());

@@ -1,4 +1,5 @@
-//! A smaller version of a seed's world: what `--shrink` prints and `--case` replays.
+//! Overrides that make a seed's simulated run (its "world") smaller. `--shrink` prints them, and `--case`
+//! replays them.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -22,13 +23,13 @@ pub struct Case {
     pub pause: Option<u64>,
     /// How long faults strike and clients call, in milliseconds.
     pub time: Option<u64>,
-    /// Selects other random choices for the same world.
+    /// If nonzero, reseeds the random choices during the run, but keeps the world's configuration.
     pub variant: u64,
 }
 
 impl Case {
-    /// Draws the seed's world, and the source of all later choices. `adapt` makes the changes that
-    /// are particular to a world.
+    /// Draws the seed's configuration, and the source of all later choices. `adapt` adjusts the configuration
+    /// for the calling workload, before this case overrides its faults and sizes.
     pub(crate) fn draw(&self, seed: u64, adapt: impl FnOnce(&mut Swarm)) -> (Swarm, Chance) {
         let mut chance = Chance::new(seed);
         let mut swarm = Swarm::draw(&mut chance);

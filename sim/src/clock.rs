@@ -45,7 +45,7 @@ impl Clock {
         Self { speed, known_speed: speed, offset: 0, pace: Pace::Steady, since: 0 }
     }
 
-    /// The same clock, running twice as fast as the checkers assume. This is a planted bug.
+    /// The same clock, running twice as fast as the checkers assume. This deliberate bug tests the checkers.
     pub(crate) fn hasty(self) -> Self {
         Self { speed: 2 * self.speed, ..self }
     }

@@ -1,7 +1,8 @@
 //! What depends on the name under which a binary was started.
 //!
-//! Under etcd's names, the default data directory is etcd's, `NAME.etcd`. `NAME.quorra` is then a link
-//! to it, so the data is found under either name, and by earlier versions.
+//! If the binary is started as `etcd`, `etcdctl` or `etcdutl`, the default data directory is `NAME.etcd`.
+//! `NAME.quorra` is then a symbolic link to it, so a binary of either name, even an earlier version, finds
+//! the data.
 
 use std::fs;
 use std::os::unix::fs::symlink;

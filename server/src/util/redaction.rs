@@ -12,7 +12,7 @@ pub fn urls(text: &str) -> String {
         .join("://")
 }
 
-/// The same for one flag's value, in which a scheme may be missing and a password may hold spaces.
+/// Like `urls`, for one flag's value, in which a scheme may be missing and a password may hold spaces.
 fn addresses(value: &str) -> String {
     let end = |part: &str| part.rfind('@').filter(|end| part[..*end].contains(':'));
     Vec::from_iter(urls(value).split("://").map(|part| hide(part, end(part)))).join("://")

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-/// A directory of one test, removed with it.
+/// The path of one test's temporary directory, which is removed on drop.
 pub(crate) struct Scratch(pub(crate) PathBuf);
 
 impl Scratch {

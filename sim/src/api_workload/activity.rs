@@ -13,7 +13,7 @@ pub(super) struct Client {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Activity {
     Put,
-    /// Puts many keys, so that later requests take several slices.
+    /// Puts many keys, so that the member has to spread later requests over several event-loop iterations.
     Fill,
     Range,
     RangeStream,
@@ -39,7 +39,7 @@ pub(super) enum Activity {
 }
 
 impl Activity {
-    /// Each with its usual weight.
+    /// Each activity with its default weight, which says how often it is drawn relative to the others.
     pub(super) const ALL: [(Self, usize); 21] = [
         (Self::Put, 5),
         (Self::Fill, 2),

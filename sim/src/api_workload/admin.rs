@@ -27,7 +27,7 @@ pub(super) const ACCESSES: [(i32, Access); 3] = [
 pub(super) const ALARMS: [(i32, Kind); 2] =
     [(AlarmType::NOSPACE, Kind::NoSpace), (AlarmType::CORRUPT, Kind::Corrupt)];
 
-/// The replicated state beside the stores.
+/// The model of the replicated state other than keys and leases: v3 auth, alarms and client limits.
 #[derive(Clone, Default)]
 pub(super) struct Admin {
     pub(super) v3_auth: rights::Model,
@@ -95,7 +95,7 @@ pub(super) enum Request {
 }
 
 impl Request {
-    /// See [`super::v3::Request::route`].
+    /// The request's gRPC method, gateway path and message, as in [`super::v3::Request::route`].
     pub(super) fn route(&self) -> (&'static str, &'static str, &dyn Declared) {
         match self {
             Self::Enable => ("Auth/AuthEnable", "auth/enable", &proto::AuthEnableRequest {}),

@@ -63,7 +63,8 @@ impl Oracle<'_> {
         }
     }
 
-    /// Compares a response whose first field is a header.
+    /// Checks that a response is what `model` gives for one of the states that the call may have seen. The
+    /// response's first field must be its header.
     fn show<M: Declared + PartialEq>(
         &self,
         received: Received<M>,
@@ -97,7 +98,8 @@ impl Oracle<'_> {
                 None if entry.is_some_and(|it| it.state == position) => text.to_owned(),
                 None => "the token of a login entry".into(),
             };
-            // A JWT is still signed if authentication is disabled while the password is checked.
+            // If authentication gets disabled while the member checks a correct password, the member still
+            // issues a JWT.
             let is_signed = self.tokens.are_signed && was_right && received.is_ok();
             match verdict {
                 Err(Refusal::NotEnabled) if is_signed => {}
@@ -130,7 +132,8 @@ impl Oracle<'_> {
         })
     }
 
-    /// Compares a list of limits, except for `delayed` and `refused`, which the limit scenes check.
+    /// Compares a list of limits with the model. `scenes/limits.rs` checks the counts `delayed` and
+    /// `refused`.
     fn check_limits(&self, states: &[State], received: &Received<LimitsResponse>) -> Verdict {
         let shown = received.as_ref().map_or(&[][..], |it| &it.limits);
         let allowed = states.iter().map(|state| {

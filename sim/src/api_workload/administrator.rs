@@ -22,7 +22,7 @@ pub(super) struct Setup {
     pub(super) has_users: bool,
     pub(super) token_ttl: u64,
     pub(super) signs_tokens: bool,
-    /// The common name in the certificate of one connection.
+    /// The common name in the client certificate of connection 1. The other connections have none.
     pub(super) certificate: Option<&'static str>,
     /// The kind of alarm that clients raise.
     alarm: Option<i32>,
@@ -32,7 +32,7 @@ pub(super) struct Setup {
 impl Setup {
     pub(super) fn draw(swarm: &Swarm, chance: &mut Chance) -> Self {
         let mut alarm = chance.pick(&[AlarmType::NOSPACE, AlarmType::CORRUPT]);
-        // CORRUPT would block automatic compaction, too.
+        // A CORRUPT alarm would block the automatic compactions that this run expects.
         if swarm.knobs.auto_compaction != AutoCompaction::Off {
             alarm = AlarmType::NOSPACE;
         }
@@ -56,7 +56,8 @@ impl Setup {
             Activity::Auth | Activity::LogIn => self.has_users,
             Activity::Alarm => self.alarm.is_some(),
             Activity::Limit => self.has_limits,
-            // The renewal of an expired lease waits for a revocation, which that alarm blocks.
+            // The renewal of an expired lease waits until the lease is revoked. A CORRUPT alarm blocks the
+            // revocation, so the renewal would hang.
             Activity::KeepAlive => self.alarm != Some(AlarmType::CORRUPT),
             _ => true,
         }
@@ -109,7 +110,7 @@ impl Session<'_> {
         let grant = proto::AuthUserGrantRoleRequest { user: "ann".into(), role: "blue".into() };
         self.send_admin(anybody, Request::GrantRole(grant));
         self.settle()?;
-        // Otherwise authentication is enabled later, under load and with watches open.
+        // In the other runs, authentication is enabled later, under load and with watches open.
         if self.world.chance.per_mille(700) {
             self.send_admin(anybody, Request::Enable);
             self.settle()?;
@@ -177,7 +178,7 @@ impl Session<'_> {
         }
     }
 
-    /// Removes all alarms and limits, and disables authentication unless a scene wants it.
+    /// Removes all alarms and limits, and disables authentication unless `keeps_users` is set.
     pub(super) fn reset(&mut self, keeps_users: bool) -> Verdict {
         self.settle()?;
         let root = self.log_in(ROOT)?;
@@ -217,7 +218,7 @@ impl Session<'_> {
             5 => Request::ListUsers,
             6..9 => Request::GetRole(self.draw()),
             9 => Request::ListRoles,
-            // Clients must be able to log in as root.
+            // Root must keep a password that the clients know, so these two arms never take it away.
             10..13 => match self.draw::<proto::AuthUserAddRequest>() {
                 add if add.name == ROOT => {
                     Request::AddUser(proto::AuthUserAddRequest { options: None, ..add })

@@ -1,7 +1,8 @@
 //! Applies the member's log to the models.
 //!
-//! The log only gives the order of the writes. No two waiting writes have the same command, so each
-//! entry belongs to one call, or to the member itself.
+//! The log only gives the order of the writes. No two waiting writes have the same command, so each entry
+//! belongs to one call, or to the member itself. The exception is a *scripted* call, which a fixed test
+//! scenario sends without announcing its command.
 
 use std::rc::Rc;
 
@@ -28,7 +29,8 @@ use crate::check::{Rule, Verdict, Violation};
 use crate::http::talk::Token;
 
 impl Checker {
-    /// Reads the entries that a turn has appended, and applies those that it has applied.
+    /// Runs after each event-loop iteration of the member. Reads the new log entries, and applies to the
+    /// models those that the member has applied.
     pub(super) fn follow(&mut self, replica: &Replica) -> Verdict {
         let status = replica.status();
         (self.ledger.member, self.ledger.term) = (status.member.0, status.term.0);
@@ -65,7 +67,7 @@ impl Checker {
     fn owner(&self, command: &Command) -> Option<Token> {
         let find = |body: &Body| self.calls.iter().find(|(_, it)| it.awaits.as_ref() == Some(body));
         let found = find(&command.body).or_else(|| match command.body {
-            // An ID that the member chooses is positive, and has never been used.
+            // A grant with ID 0 lets the member choose the ID, which must be positive and never used before.
             Body::LeaseGrant { lease: LeaseId(id @ 1..), ttl } if !self.leases.was_granted(id) => {
                 find(&Body::LeaseGrant { lease: LeaseId(0), ttl })
             }
@@ -109,7 +111,8 @@ impl Checker {
         }
         let mut callers =
             self.asking(call.credential).judge(call.sent, false, |_, _| Ok(())).callers;
-        // The history shows who has changed a key, also while authentication is disabled.
+        // A key's history shows who has changed it. So such an entry must name the user of a client
+        // certificate even while authentication is disabled.
         let body = call.entry.as_ref().map(|entry| &entry.command.body);
         if matches!(body, Some(Body::V3(_) | Body::LeaseRevoke { .. }))
             && call.credential.certificate.is_some()
@@ -122,8 +125,8 @@ impl Checker {
         })
     }
 
-    /// Fails if permissions or alarms reject the command. The errors of the stores are compared when
-    /// the response arrives.
+    /// Applies a call's command to `state`. Fails if permissions or alarms reject the command. Errors of the
+    /// v2 and v3 stores are not returned here, but compared when the response arrives.
     fn apply_call(
         &mut self,
         token: Token,
@@ -221,7 +224,7 @@ impl Checker {
         Ok(())
     }
 
-    /// Returns false if no scripted call could cause the command.
+    /// Applies the command of a scripted call. Returns false if no scripted call could cause the command.
     fn apply_scripted(&mut self, command: &Command, state: &mut State) -> bool {
         match &command.body {
             Body::V2Auth(change) => {

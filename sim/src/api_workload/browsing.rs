@@ -63,7 +63,8 @@ impl Oracle<'_> {
         let limit = rows_max(request.limit);
         let count = received.as_ref().map_or(0, |it| it.rows.len());
         require(count <= limit, || format!("it has {count} rows"))?;
-        // A call visits 10,000 keys at most, and every 64 bytes that it searches count as one.
+        // A page may end early in a large store: a call visits at most 10,000 keys, and every 64 bytes that
+        // it searches count as another key.
         let is_large = self.states.iter().any(|state| {
             state.v3.newest().keys.values().map(|kv| 1 + kv.value.len() / 64).sum::<usize>() > 5_000
         });

@@ -19,7 +19,7 @@ pub(super) enum Request {
     KeepAlive,
     /// A GET of the metrics or statistics at this path.
     Scrape(&'static str),
-    /// A call whose response a scene checks. Holds its method name in the audit log.
+    /// A call that a scenario in `scenes` sends and checks itself. Holds its method name in the audit log.
     Scripted(String),
 }
 
@@ -37,19 +37,19 @@ pub(super) struct Call {
 /// The log entry of a write.
 pub(super) struct Entry {
     pub(super) command: Command,
-    /// The ledger position of the state that the entry was applied to.
+    /// The index in `Ledger::states` of the model state that the entry was applied to.
     pub(super) before: usize,
     /// The auth or alarm error that rejected the entry. Store errors are checked with the response.
     pub(super) refusal: Option<Failure>,
 }
 
 impl Call {
-    /// Whether it may stay open for ever.
+    /// Whether the call is a watch or a keep-alive stream, which may stay open indefinitely.
     pub(super) fn is_stream(&self) -> bool {
         matches!(self.request, Request::Watch(_) | Request::KeepAlive | Request::V2Watch(_))
     }
 
-    /// Whether the member owes it a message.
+    /// Whether the client is waiting for a message that the member must send for this call.
     pub(super) fn is_waiting(&self) -> bool {
         match &self.request {
             Request::Watch(stream) => stream.is_waiting(),

@@ -1,4 +1,6 @@
 //! The open calls, and the check of each response against the models.
+//!
+//! A *scene* is a scripted scenario (module `scenes`), which takes over some of these checks while it runs.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -41,14 +43,14 @@ pub(super) struct Checker {
     pub(super) calls: BTreeMap<Token, Call>,
     /// During a scene, the finished calls and their end times.
     pub(super) finished: Option<BTreeMap<Token, (u64, Call)>>,
-    /// A scene has caused an overload, and checks itself which requests are refused for it.
+    /// A scene has overloaded the member. Refusals for load are accepted here, because the scene checks them.
     pub(super) is_overloaded: bool,
-    /// A scene has sent scripted calls, and checks itself what their entries do.
+    /// A scene has sent calls without announcing their commands, so a log entry need not match an open call.
     pub(super) is_scripted: bool,
     /// The commands that are not applied yet, and when they were proposed.
     pub(super) proposed: VecDeque<(Index, u64, Command)>,
     pub(super) last_read: Index,
-    /// The first entry of the member's term, until that is applied.
+    /// The index of the first entry of the member's term. Cleared once that entry is applied.
     pub(super) term_start: Option<Index>,
     /// The random part of each simple token.
     pub(super) letters: BTreeSet<String>,
@@ -302,8 +304,8 @@ impl Checker {
         self.schedule.check_overdue(&self.ledger)
     }
 
-    /// Checks that watches have caught up and metrics are right. The member must have been idle since
-    /// before the last scrape and a progress request on each stream.
+    /// Checks that watches have caught up and metrics are right. The caller must first scrape the metrics and
+    /// request progress on each watch stream, and the member must have been idle throughout.
     pub(super) fn check_idle(&self) -> Verdict {
         let (mut streams, mut watchers, mut v2_watchers) = (0, 0, 0);
         for (token, call) in &self.calls {
@@ -330,7 +332,7 @@ pub(super) fn is_refused_for_load(response: &Response) -> bool {
         .any(|text| response.has_error(text))
 }
 
-/// Requires that the model permits a call which the member has not denied in an expected way.
+/// Requires that the model permits the call. Called unless the call has ended with an expected denial.
 fn check_permitted(judgement: &Judgement, error: &Option<(u64, String)>) -> Verdict {
     Rule::Permission.require(!judgement.permitted.is_empty(), || {
         format!("it has the error {error:?}, but the model gives one of {:?}", judgement.refusals)

@@ -23,9 +23,9 @@ use crate::http::http1;
 use crate::http::protocol::Talk;
 use crate::http::talk::{Call, Token};
 
-/// The number of HTTP/2 connections. The same number of HTTP/1.1 connections follows them.
+/// The number of HTTP/2 connections, which are numbered first. As many HTTP/1.1 connections follow.
 pub(super) const CONNECTIONS: usize = 2;
-/// Below the member's `--max-request-bytes`.
+/// Larger v3 requests are not sent, so that none exceeds the member's `--max-request-bytes`.
 const REQUEST_BYTES_MAX: usize = 60_000;
 
 impl Session<'_> {
@@ -157,7 +157,7 @@ impl Session<'_> {
         self.send(Client { connection, ..Client::default() }, call, request, command)
     }
 
-    /// Sends a call whose response and entries a scene checks itself.
+    /// Sends a call that is not compared with the models. The caller checks its response and its effects.
     pub(super) fn send_scripted(&mut self, call: Call) -> Token {
         self.world.checker.is_scripted = true;
         let method = match call.target.starts_with("/v2/") {
@@ -249,7 +249,7 @@ impl Session<'_> {
         calls.filter(|(_, call)| is_wanted(&call.request)).map(|(token, _)| *token).collect()
     }
 
-    /// How many messages a stream gets at once. Rarely, more than the member reads ahead.
+    /// Draws how many messages to send on a stream at once. Rarely, this exceeds what the member reads ahead.
     fn batch(&mut self) -> u64 {
         if self.world.chance.per_mille(5) { 150 } else { self.world.chance.between(1, 3) }
     }
@@ -276,7 +276,8 @@ impl Session<'_> {
 
     fn watch(&mut self) {
         let mut streams = self.tokens(|it| matches!(it, Request::Watch(_)));
-        // A stream keeps its token, so clients with users open new ones more often.
+        // A stream keeps the auth token that it was opened with. To vary the tokens, runs with users open
+        // additional streams.
         if streams.len() < CONNECTIONS
             || self.world.setup.has_users && self.world.chance.per_mille(150)
         {

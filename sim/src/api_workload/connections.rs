@@ -1,5 +1,5 @@
-//! The clients' connections to the member. They have no latency, so a response is checked in the turn
-//! that has produced it.
+//! The clients' connections to the member. They have no latency, so a response is checked right after the
+//! turn (event-loop iteration) that has produced it.
 
 use quorra_core::replica::{Bearer, Job, JobResult, Replica};
 use quorra_net::host::{Identity, Input, Security};
@@ -17,13 +17,13 @@ pub(super) struct Connection {
     pub(super) talk: Talk,
     /// The client reads nothing before this time.
     pub(super) stalled_until: u64,
-    /// Unless this is set, a member that closes the connection breaks a rule.
+    /// Whether the member may close this connection. Otherwise, closing it fails the run.
     pub(super) may_close: bool,
     pub(super) is_closed: bool,
     wire: WireId,
 }
 
-/// The fleet's only member, as its clients see it.
+/// The only member of the simulation (`fleet`), and the clients' connections to it.
 pub(crate) struct Server {
     pub(crate) fleet: Fleet,
     pub(super) connections: Vec<Connection>,
@@ -130,7 +130,7 @@ impl Server {
         self.receive().map(Some)
     }
 
-    /// Each client writes one piece, unless the member has not read the last one.
+    /// Each client writes a chunk of its pending output, once the member has read the previous chunk.
     fn send(&mut self) {
         for Connection { talk, wire, .. } in &mut self.connections {
             if let Talk::Http2(talk) = talk {

@@ -12,7 +12,8 @@ use crate::check::{Rule, Verdict};
 pub(super) const PAGES: [&str; 2] = ["/metrics", "/v2/stats/store"];
 pub(super) const DELETES: &str = "etcd_mvcc_delete_total";
 
-/// Counters are compared by their growth, because a start also counts the entries that it replays.
+/// The scraped and the expected metrics. Counters are compared by their growth since a baseline, because a
+/// restarted member also counts the entries that it replays.
 #[derive(Default)]
 pub(super) struct Counters {
     baseline: BTreeMap<String, f64>,
@@ -31,7 +32,7 @@ impl Counters {
             .append(&mut serde_json::from_slice(body).unwrap_or_else(|_| samples.collect()));
     }
 
-    /// Counts from the last scrape on.
+    /// Makes the last scrape the new baseline.
     pub(super) fn reset(&mut self) {
         *self = Self { baseline: std::mem::take(&mut self.scraped), ..Self::default() };
     }
@@ -53,7 +54,8 @@ impl Counters {
     }
 
     pub(super) fn on_v2_write(&mut self, action: Action, error: Option<ErrorKind>) {
-        // etcd counts some errors as successes, and one of them twice.
+        // etcd counts some errors as successes. It also counts a create that fails with `NotDirectory` twice:
+        // as a failed create and as a failed set.
         let is_success = matches!(
             (action, error),
             (_, None)
@@ -93,7 +95,8 @@ impl Counters {
         });
         counters.chain(gauges).try_for_each(|(name, expected)| {
             let shown = self.scraped.get(name);
-            // A revocation also counts keys that an unfinished delete has already removed.
+            // The delete counter may exceed the model's: a lease revocation also counts keys that an
+            // unfinished range delete has already removed.
             let is_right = shown == Some(&expected) || (name == DELETES && shown > Some(&expected));
             Rule::Counted.require(is_right, || {
                 format!("m0 shows {name} as {shown:?}, but the model gives {expected}")

@@ -1,7 +1,9 @@
-//! Generated KV and lease requests against any cluster of a fleet, while faults strike.
+//! Generated KV and lease requests against any cluster of a fleet (the simulated machines), while faults
+//! strike.
 //!
-//! The model follows each history's committed log, so the log settles the calls whose result is unknown.
-//! A response must equal the model's, field by field, at some entry that was applied during its call.
+//! A *history* is the committed log of one cluster. A model applies each history, so it also knows the effect
+//! of calls that got no result. A response must equal the model's, field by field, at some entry that was
+//! applied during its call.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -43,7 +45,7 @@ struct Call {
     sent: u64,
     /// The oldest entry whose state the response may show.
     oldest: usize,
-    /// The member's incarnation when the call was sent.
+    /// Which start of the member's process the call was sent to.
     incarnation: u64,
     reply: Reply,
 }
@@ -75,7 +77,8 @@ impl Model {
                 (&Some(Body::V3(Write::Compact { revision, .. })), _) => {
                     _ = Rc::make_mut(&mut store).compact(revision);
                 }
-                // The other workloads on such a cluster only put plain keys.
+                // A put that was not generated here comes from another workload, which uses no leases or
+                // options.
                 (Some(Body::V3(Write::Put(put))), _) => {
                     let (key, value) = (put.key.clone(), put.value.clone().unwrap_or_default());
                     _ = Rc::make_mut(&mut store).execute(&Op::Put(proto::PutRequest {
@@ -97,7 +100,8 @@ impl Model {
                 }
                 _ => {}
             }
-            // Members also revoke the leases that they granted for the HTTP API's `ttl` parameter.
+            // Members themselves revoke the leases that they granted for the HTTP API's `ttl` parameter.
+            // Those have large IDs, and their revocations are not counted against the clients' requests.
             let may_be_own =
                 matches!(&body, Some(Body::LeaseRevoke { lease, .. }) if lease.0 >> 32 > 0);
             if let Some(known) = known.filter(|_| !may_be_own) {
@@ -116,10 +120,10 @@ impl Model {
 /// The clients that send generated requests, and a model of each history.
 pub(crate) struct Generated {
     generator: Generator,
-    /// Set when running beside another workload, whose checks need to make each cluster's first write,
-    /// and need its revisions uncompacted.
+    /// Set when running beside another workload. That workload's checks require that these clients neither
+    /// make a cluster's first write nor compact.
     is_guest: bool,
-    /// Until then, requests are also sent without faults.
+    /// Until this time, requests are sent even if the faults have ended.
     sends_until: u64,
     open: Vec<Call>,
     calls: usize,
@@ -196,7 +200,8 @@ impl Generated {
         } else {
             draw(&mut self.generator, store, !self.is_guest)
         });
-        // The member may have applied its newest entry only in part.
+        // A serializable read may show the state before the member's applied index, because that entry may be
+        // applied only in part.
         let oldest = match is_serializable(&request) {
             true => replica.status().applied_index.0.saturating_sub(1) as usize,
             false => states.len() - 1,
@@ -295,7 +300,7 @@ fn draw(generator: &mut Generator, store: &Store, compacts: bool) -> Request {
         0 if compacts => Request::Compact(generator.message(store)),
         1 => Request::Revoke(generator.message(store)),
         2 | 3 => {
-            // The entry of a grant is recognized by its ID.
+            // Avoid ID 0, for which the member chooses an ID: the grant's log entry is recognized by its ID.
             let proto::LeaseGrantRequest { id, ttl } = generator.message(store);
             Request::Grant(proto::LeaseGrantRequest { id: if id == 0 { 1 } else { id }, ttl })
         }
@@ -325,7 +330,8 @@ fn is_serializable(request: &Request) -> bool {
 
 /// What a response may show.
 struct Expected<'a> {
-    /// For a write, the store before each entry with its command. For a read, each store during the call.
+    /// The states that the call may have run against. For a write, the store before each entry that has the
+    /// write's command. For a read, each store during the call.
     stores: Vec<&'a Store>,
     /// The revision when the response has arrived.
     newest: i64,

@@ -1,6 +1,8 @@
-//! Fills any v3 request from its declaration. Fields are drawn independently, within one [`Style`].
+//! Generates any v3 request from its protobuf descriptor. Fields are drawn independently, within the limits
+//! of the request's [`Style`].
 //!
-//! A field's name selects its values. The pools are small, so that requests collide and IDs are reused.
+//! A field's name selects the pool that its value is drawn from. The pools are small, so that requests
+//! collide and IDs are reused.
 
 use std::collections::BTreeMap;
 
@@ -18,10 +20,11 @@ pub(super) const USERS: [&str; 4] = ["root", "ann", "bob", "cat"];
 pub(super) const ROLES: [&str; 4] = ["root", "red", "blue", "green"];
 /// Repeated fields stay empty in messages that are nested deeper than this.
 const DEPTH_MAX: usize = 4;
-/// A multiple of the number of variants in each `oneof`.
+/// A multiple of the number of variants in each `oneof`, so that a number below it selects a variant evenly.
 const VARIANTS_MULTIPLE: usize = 60;
 
-/// What recent requests have named, or the member is working on. Later requests often name it too.
+/// The key, revision, lease and v2 path that recent requests have named, or that the member is working on.
+/// Later requests often reuse them, to provoke conflicts.
 #[derive(Default)]
 pub(super) struct Aim {
     pub(super) key: u64,
@@ -46,7 +49,8 @@ pub(super) struct Generator {
     pub(super) keys: u64,
     /// How many values in 1,000 fill a flow-control window.
     pub(super) large_values: u64,
-    /// Every password that was drawn, by its hash. A simulated hash has no salt, so none is drawn twice.
+    /// Every password that was drawn, by its hash. Passwords are unique, because a simulated hash has no salt
+    /// that would make two hashes of one password differ.
     pub(super) passwords: BTreeMap<String, String>,
 }
 

@@ -28,7 +28,8 @@ use crate::story::Kind;
 const OPEN_MAX: usize = 6;
 const RECORDS: &str = "/skydns/internal/svc/web/";
 
-/// The store after each entry of a history.
+/// The model's store after each entry of one cluster's committed log (a "history"), with that entry's
+/// command.
 type States = Vec<(Rc<Store>, Option<Body>)>;
 
 #[derive(Debug)]
@@ -72,7 +73,8 @@ impl HttpClients {
         self.open.len() < OPEN_MAX
     }
 
-    /// Returns the operation that the request must cause, if that is known beforehand.
+    /// Sends a generated request to machine `seat`. Returns the v3 operation that the request must put in the
+    /// log, if that is known beforehand.
     pub(super) fn send(
         &mut self,
         fleet: &mut Fleet,
@@ -208,7 +210,8 @@ impl Request {
         let number = |name| field(&response.fields, name)?.trim_matches('"').parse::<i64>().ok();
         let (revision, tag, status) =
             (number("x-revision").unwrap_or(0), number("etag"), response.status);
-        // Watches are shown a large deletion only once it is complete.
+        // A 304 comes from a watch, and may report an older revision: watches see a large deletion only once
+        // it is complete.
         let oldest = if status == 304 { 1 } else { oldest };
         require((oldest..=store.revision()).contains(&revision), || {
             format!("{response:?} is stale")

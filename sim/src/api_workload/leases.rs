@@ -1,5 +1,7 @@
-//! When each lease may expire, when it must, and what its checkpoints say. An ID can be reused, so the
-//! granting entry names a lease.
+//! A model of when each lease may expire, when it must, and which remaining TTL its checkpoints record.
+//!
+//! A lease ID can be reused, so leases are identified by the log index of their grant. A lease's *end* is its
+//! expiry time.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -24,13 +26,14 @@ const SLACK: u64 = SECOND / 4;
 struct Lifetime {
     id: i64,
     ttl: u64,
-    /// When the lease was granted or a renewal was acknowledged, and the earliest end after that.
+    /// For the grant and each renewal: when it was acknowledged, and until when the lease must then live.
     promises: Vec<(u64, u64)>,
     latest_end: u64,
     expired: Option<u64>,
     /// When the leader's term began, and the end that it gave the lease. A renewal may shorten that.
     inherited: (u64, u64),
-    /// When its last checkpoint was applied, and the remaining seconds in it. Zero is a reset.
+    /// When the last checkpoint was applied, and the remaining seconds in it. Zero seconds is a reset, which
+    /// restores the full TTL after a renewal.
     checkpoint: (u64, u64),
     /// When the last checkpoint other than a reset was proposed.
     checkpointed: Option<u64>,
@@ -95,7 +98,7 @@ impl Leases {
         self.lifetimes.insert(lease, lifetime);
     }
 
-    /// A revocation is applied. It has no effect if an alarm blocks it.
+    /// Checks the revocation of an expired lease. If an alarm has blocked it, the member must retry it later.
     pub(super) fn on_expiry(&mut self, lease: Index, proposed: u64, is_blocked: bool) -> Verdict {
         let lifetime = self.lifetime(lease);
         lifetime.expired = Some(proposed);
@@ -105,7 +108,8 @@ impl Leases {
         lifetime.check_expiry()
     }
 
-    /// The leader has applied the first entry of its term. Each lease gets what its checkpoint says.
+    /// Restarts all leases when the leader has applied the first entry of its term. Each gets `grace`, plus
+    /// the remaining time in its checkpoint or else its full TTL.
     pub(super) fn on_new_term(&mut self, now: u64) {
         self.term_began = now;
         for lifetime in self.lifetimes.values_mut() {
@@ -246,8 +250,10 @@ impl Leases {
         leases.map(|(id, lease)| (self.ends(*lease, ledger.sent_now(), ledger.now).1, *id)).min()
     }
 
-    /// Requires a lease checkpoint in the next round once a long lease has a full second less left than
-    /// a new leader would give it.
+    /// Checks that a lease whose TTL exceeds the checkpoint interval is checkpointed in time.
+    ///
+    /// A checkpoint is due within one interval after the remaining time has fallen a full second below what a
+    /// new leader would give the lease.
     fn check_checkpointed(&self, lease: Index, now: u64) -> Verdict {
         let (lifetime, Some(interval)) = (&self.lifetimes[&lease], self.interval) else {
             return Ok(());
@@ -255,7 +261,7 @@ impl Leases {
         let (known, sent) = (lifetime.inheritance(), Sent { time: now, ..Sent::default() });
         let (earliest, latest) = self.ends(lease, sent, now);
         let from = latest.saturating_sub((known - 1) * SECOND).max(lifetime.checkpoint.0);
-        // A round begins with a heartbeat, and there are at least three in an election timeout.
+        // Checkpoints are proposed at a heartbeat, which adds up to a third of an election timeout (`grace`).
         let due = from.max(self.resumed) + interval + self.grace / 3 + SLACK;
         Rule::LeaseEnds
             .require(known * SECOND <= interval || !(due < now && due < earliest), || {

@@ -13,7 +13,7 @@ use crate::model;
 
 #[derive(Clone, Default)]
 pub(super) struct State {
-    /// When it was applied.
+    /// When the entry that led to this state was applied.
     pub(super) time: u64,
     /// The Raft index.
     pub(super) index: u64,
@@ -26,14 +26,14 @@ pub(super) struct State {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Sent {
     pub(super) time: u64,
-    /// The position of the oldest state that its response may show.
+    /// The index in `Ledger::states` of the oldest state that the response may show.
     pub(super) state: usize,
     pub(super) watchable: i64,
 }
 
 #[derive(Default)]
 pub(super) struct Ledger {
-    /// The first one is the empty state.
+    /// All states in log order, starting with the empty one.
     pub(super) states: Vec<State>,
     /// Each v2 event by its index, with the store before it.
     pub(super) v2_events: BTreeMap<u64, (Event, Rc<model::v2::Model>)>,
@@ -45,7 +45,8 @@ pub(super) struct Ledger {
     pub(super) commit_index: u64,
     /// The position of the newest state that the member has applied completely.
     pub(super) visible: usize,
-    /// The revision at which the member last had no sliced work pending. Events up to it can be read.
+    /// The revision at which the member last had no unfinished work, such as a large delete that takes
+    /// several event-loop iterations. Watches can read the events up to this revision.
     pub(super) watchable: i64,
 }
 
@@ -88,7 +89,8 @@ impl Ledger {
         })
     }
 
-    /// The header that is closest to the received one, of those that were current since a request was sent.
+    /// The expected header of a response that may show any revision since its request was sent. It has the
+    /// received revision, clamped to that range.
     pub(super) fn header_since(
         &self,
         sent: Sent,

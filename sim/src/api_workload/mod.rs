@@ -1,7 +1,8 @@
 //! The API workload: one whole server under generated requests, with every field of its responses compared.
 //!
-//! The host workload has regular clients and many faults. This one has irregular clients, and power cuts
-//! as its only fault, so it knows exactly what each response must be and when each timer must fire.
+//! `host_workload` combines a limited set of requests with many faults. This workload has arbitrary requests,
+//! and power cuts as its only fault, so it knows exactly what each response must be and when each timer must
+//! fire.
 //!
 //! | module | job |
 //! | --- | --- |
@@ -91,7 +92,7 @@ struct Actors {
     swarm: Swarm,
     checker: Checker,
     generator: Generator,
-    /// Each activity, as often as its weight in this run.
+    /// The list from which activities are drawn. Each appears as many times as its weight in this run.
     mix: Vec<Activity>,
     setup: Setup,
     last_token: Token,
@@ -119,7 +120,7 @@ impl Session<'_> {
 }
 
 impl ApiWorld {
-    /// The world of a seed, changed as the case says.
+    /// The world that `seed` generates, with the overrides in `case`.
     pub(crate) fn of_case(seed: u64, case: &Case, trace: Trace) -> Self {
         let mut aside = Chance::new(!seed);
         let (swarm, mut chance) = case.draw(seed, |swarm| adapt(swarm, &mut aside));
@@ -216,7 +217,8 @@ enum Traffic<'a> {
     Response(Token, &'a Bytes),
 }
 
-/// Formatting every request would be slow, and its response depends on it anyway.
+/// Hashes only a request's call number. Formatting every request would be slow, and a different request shows
+/// in the hash of its response anyway.
 impl std::hash::Hash for Traffic<'_> {
     fn hash<H: std::hash::Hasher>(&self, hasher: &mut H) {
         match self {

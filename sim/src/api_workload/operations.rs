@@ -14,7 +14,8 @@ pub(super) struct Operation {
     pub(super) name: &'static str,
     pub(super) key: Bytes,
     pub(super) end: Bytes,
-    /// Within a transaction, whether it belongs to the outermost success branch.
+    /// Whether the operation is in the success or the failure branch of the outermost transaction. `None`
+    /// outside of both.
     pub(super) branch: Option<bool>,
     pub(super) lease: i64,
     /// The length of the value that it writes. None if it only reads.

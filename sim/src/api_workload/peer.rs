@@ -22,7 +22,7 @@ pub(super) struct Peer {
 }
 
 impl Peer {
-    /// Of the first four connections, every other one comes from the second address.
+    /// The clients' IP addresses. Connections 1 and 3 come from the second, and all others from the first.
     pub(super) const ADDRESSES: [&str; 2] = ["10.0.0.9", "fd00::9"];
 
     fn host(self) -> &'static str {

@@ -27,7 +27,8 @@ impl State {
 }
 
 impl Request {
-    /// Whether the member identifies the caller. It rejects most invalid requests before that.
+    /// Whether the member identifies the caller of this request. It does not for a login, or for most invalid
+    /// requests, which it rejects first.
     pub(super) fn has_caller(&self) -> bool {
         match self {
             Self::Admin(admin::Request::LogIn(_)) => false,
@@ -141,7 +142,8 @@ impl Judgement {
         if self.refusals.iter().any(|refusal| failure(*refusal) == error) {
             return true;
         }
-        // A lease's permission check still includes keys that a sliced delete has not reached yet.
+        // A large delete is applied in steps, and a lease's permission check still includes the keys that it
+        // has not reached yet. So the keys of a recent older state can explain a denial too.
         let recent = ledger.states.iter().rev().take_while(|it| it.v3.revision() >= sent.watchable);
         ledger.since(sent).iter().any(|state| {
             recent.clone().filter(|it| it.index < state.index).any(|older| {

@@ -15,7 +15,7 @@ pub(super) enum Query {
 }
 
 impl Query {
-    /// See [`super::v3::Request::route`].
+    /// The request's gRPC method, gateway path and message, as in [`super::v3::Request::route`].
     pub(super) fn route(&self) -> (&'static str, &'static str, &dyn Declared) {
         match self {
             Self::Children(it) => ("Insight/Children", "quorra/children", it),

@@ -10,8 +10,8 @@
 //! | `Event.prev_kv` | may be absent after a compaction | It is looked up when the event is sent. |
 //! | The number of keys in a `RangeStream` message | at most etcd's | It depends on flow control. |
 //! | Where a page of `Children` or `Find` ends | no row is lost | Deleted keys count as visited until a compaction. |
-//! | Versions in `History` that are compacted or being deleted | may be absent | Both happen in slices. |
-//! | A denial for the keys of a lease | may count keys that are being deleted | They leave the lease in slices. |
+//! | Versions in `History` that are compacted or being deleted | may be absent | Both take several steps. |
+//! | A denial for the keys of a lease | may count keys that are being deleted | A delete runs in steps. |
 //! | The order of v2's `nodes` without `sorted` | none | etcd leaves it open. |
 //! | HTTP headers other than `Content-Type`, `X-Etcd-*` and `X-Raft-*`; the gateway's headers and error status | none | They do not depend on the state, and `conformance/` compares them with etcd's. |
 
@@ -35,7 +35,7 @@ pub(super) struct Response {
     /// Headers and trailers.
     pub(super) fields: Fields,
     pub(super) body: BytesMut,
-    /// Its headers say that it is an error.
+    /// The response headers already report an error, before any message.
     pub(super) fails_at_once: bool,
 }
 

@@ -30,7 +30,7 @@ impl Session<'_> {
         self.world.checker.ledger.now
     }
 
-    /// Runs the member's next turn. If none is due before `limit`, time passes until then.
+    /// Runs the member's next event-loop iteration. If none is due before `limit`, time passes until then.
     pub(super) fn step(&mut self, limit: u64) -> Verdict {
         let heard = self.server.turn(limit)?;
         self.world.checker.ledger.now = self.server.fleet.now;
@@ -81,7 +81,8 @@ impl Session<'_> {
         })
     }
 
-    /// Requests progress and metrics from the idle member, again if it applies an entry meanwhile.
+    /// Requests watch progress and metrics from the idle member. Repeats this until no entry is applied
+    /// meanwhile, so that both describe the newest state.
     pub(super) fn probe(&mut self) -> Verdict {
         for _ in 0..100 {
             self.settle()?;
@@ -117,7 +118,7 @@ impl Session<'_> {
 
     fn read_everything(&mut self) -> Verdict {
         let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
-        // These tokens may have expired, or be from before a restart.
+        // Try each user's newest token, to test tokens that have expired or are from before a restart.
         for token in USERS.map(|user| self.world.checker.tokens.newest(user)).into_iter().flatten()
         {
             self.send_admin(
@@ -188,8 +189,8 @@ impl Session<'_> {
                 }
             }
         }
-        // A power cut may follow. It may interrupt sliced work, but must not lose an entry that the
-        // models have already read.
+        // A power cut may follow. It may interrupt work that takes several steps, such as a compaction, but
+        // must not lose an entry that the checker has already read from the log.
         self.run_until("apply its log", |session| session.world.checker.proposed.is_empty())
     }
 
@@ -201,7 +202,7 @@ impl Session<'_> {
         }
     }
 
-    /// Runs the member, and aims a few bursts at what it is working on.
+    /// Runs the member until `time`. Sends up to two bursts of requests that conflict with its current work.
     pub(super) fn interfere_until(&mut self, time: u64) -> Verdict {
         let mut bursts = 0;
         while self.now() < time {

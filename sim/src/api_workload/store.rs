@@ -57,7 +57,7 @@ impl Revision {
 
 #[derive(Clone)]
 pub(super) struct Store {
-    /// From revision 1 on.
+    /// Every revision, even if compacted. Revision 1 is at index 0.
     revisions: Vec<Rc<Revision>>,
     /// Every revision that it was compacted to, after an initial -1.
     pub(super) compactions: Vec<i64>,
@@ -209,7 +209,7 @@ impl Store {
         open.events.push(Event { kind, kv: Some(kv), prev_kv });
     }
 
-    /// The request's revision must have been checked.
+    /// Reads a range. The request's revision must have passed `check_revision`.
     pub(super) fn range(&self, range: &RangeRequest) -> RangeResponse {
         let source = if range.revision > 0 { self.at(range.revision) } else { self.newest() };
         let mut kvs = source.within(&range.key, &range.range_end);

@@ -24,7 +24,7 @@ pub(super) struct Credential {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Proof {
-    /// A simple token, with the entry of its login.
+    /// A simple token, with the log index of the login that issued it.
     Login(Index),
     /// A JWT, with the auth revision at which it was signed.
     Signed(u64),
@@ -45,7 +45,7 @@ pub(super) struct Login {
     pub(super) user: String,
     pub(super) index: Index,
     pub(super) time: u64,
-    /// The position of the state that it has led to.
+    /// The index in `Ledger::states` of the state after the login.
     pub(super) state: usize,
 }
 
@@ -54,9 +54,10 @@ pub(super) struct Tokens {
     pub(super) ttl: u64,
     pub(super) are_signed: bool,
     pub(super) issued: Vec<Token>,
-    /// The last entry before the member's start. A restart ends all simple tokens.
+    /// The last log index before the member's latest start. Simple tokens issued up to it are invalid,
+    /// because they do not survive a restart.
     pub(super) forgotten: Index,
-    /// By the text of the token.
+    /// The logins whose token no client has received yet, by the text of that token.
     pub(super) logins: BTreeMap<String, Login>,
 }
 

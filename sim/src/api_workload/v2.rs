@@ -71,8 +71,8 @@ impl Request {
         request
     }
 
-    /// Aims at an existing key, with any subset of the options that decide what a write does. Their
-    /// values let it succeed, which independent draws of several options almost never do.
+    /// Points the request at an existing key, and gives it a random subset of the conditions and `refresh`.
+    /// Their values let a write succeed, which independent draws almost never do.
     fn fit(&mut self, generator: &mut Generator, model: &Model) {
         let all = Get { path: Path::root(), recursive: true, sorted: true };
         let Ok(Event { mut node, .. }) = model.get(&all) else { return };
@@ -282,8 +282,8 @@ impl Request {
         })
     }
 
-    /// Compares the response with the model. `stamp` is the timestamp in a write's log entry. For
-    /// `states`, see [`super::v3::Oracle`].
+    /// Compares the response with the model. `stamp` is the timestamp in a write's log entry. `states` holds
+    /// the state before a write's entry, or each state during a read.
     pub(super) fn check(
         &self,
         response: &Response,

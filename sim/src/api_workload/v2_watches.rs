@@ -18,7 +18,7 @@ pub(super) struct V2Watch {
     is_stream: bool,
     /// The first index that the watch may receive as a live event. `None` until the watch is accepted.
     from: Option<u64>,
-    /// The index of its one event, if that comes from the history.
+    /// If the event history had a match: the index of that event, the only one that the watch receives.
     past: Option<u64>,
     received: usize,
 }
@@ -58,7 +58,8 @@ impl V2Watch {
         Ok(())
     }
 
-    /// etcd's search of the history includes hidden keys, and compares a deleted directory by prefix.
+    /// Whether an event in the history matches this watch. As in etcd, hidden keys match too, and so does a
+    /// deleted directory whose path is a string prefix of the watched key.
     fn finds(&self, event: &Event) -> bool {
         let (key, watched) = (event.node.path.as_bytes(), self.path.as_bytes());
         let is_deleted = matches!(event.action, Action::Delete | Action::Expire)
@@ -134,7 +135,8 @@ impl V2Watch {
         })
     }
 
-    /// Whether the member's statistics count it. A stream that began in the history stays silent.
+    /// Whether the member's statistics count this watch. A watch that was answered from the history is not
+    /// registered for live events, even if it is a stream.
     pub(super) fn is_registered(&self) -> bool {
         self.past.is_none()
     }

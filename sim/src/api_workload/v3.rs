@@ -1,4 +1,4 @@
-//! The v3 calls with one request: how they are sent, their log entries, and their responses.
+//! The v3 calls that send a single request message: their encoding, their log entries, and their responses.
 
 use bytes::Bytes;
 use prost::Message;
@@ -108,7 +108,8 @@ impl Request {
         }
     }
 
-    /// The command by which a valid write is recognized in the log. The model runs the request itself.
+    /// The command that a valid write must put in the log. It serves only to find the write's entry: the
+    /// model executes the original request.
     pub(super) fn command(&self, ttl_min: i64) -> Option<Body> {
         match self {
             Self::Op(op) if validate(op).is_ok() => {
@@ -253,7 +254,8 @@ impl Oracle<'_> {
 
     fn check_hash(&self, revision: i64, received: &Received<proto::HashKvResponse>) -> Verdict {
         self.compare(received, |store| {
-            // A member may remember the hash that it computed for a compaction to this revision, even 0.
+            // If `revision` (even 0) was the target of a compaction, the member may return the hash that it
+            // computed then. The response then names the compaction before that one.
             let remembered = received.as_ref().ok().map(|it| it.compact_revision);
             let remembered = remembered.filter(|before| {
                 store.compactions.windows(2).any(|pair| pair == [*before, revision])

@@ -32,7 +32,7 @@ impl Watch {
         !self.is_compacted && self.request.start_revision <= revision
     }
 
-    /// The events of its keys up to a revision that were not delivered, before filters.
+    /// The undelivered events for the watched keys up to revision `last`, ignoring the watch's filters.
     fn pending<'a>(&'a self, store: &'a Store, last: i64) -> impl Iterator<Item = &'a Event> {
         let WatchCreateRequest { key, range_end, .. } = &self.request;
         let events = (self.next..=last).flat_map(|revision| &store.at(revision).events);
@@ -112,7 +112,8 @@ impl Watch {
         sent: Sent,
         ledger: &Ledger,
     ) -> Verdict {
-        // The member reports how far events can be read, which a long delete holds back.
+        // The member reports the newest revision whose events can be read. That lags behind the store's
+        // revision while a large delete is being applied.
         let last = revision(response).clamp(sent.watchable, ledger.newest().v3.revision());
         one_of(response, [WatchResponse { header: ledger.header(last), ..empty(response) }])?;
         require(self.is_synced(last) && self.next <= last + 1, || {

@@ -34,15 +34,15 @@ pub(super) struct Created {
 pub(super) struct WatchStream {
     /// `--watch-progress-notify-interval`
     interval: u64,
-    /// The requests in flight. The first is owed a response, whose watch ID depends on all earlier
-    /// ones.
+    /// The requests in flight, oldest first. Those that need no response of their own are dropped when they
+    /// reach the front, so the next create or cancel response belongs to the first.
     requests: VecDeque<(WatchRequestKind, Sent)>,
     next_id: i64,
     watches: BTreeMap<i64, Watch>,
     /// The callers that the member may have identified for the first watch. All watches of the stream
     /// are later reauthorized as that user.
     owners: Vec<Caller>,
-    /// The member may drop progress requests, or answer several at once.
+    /// The unanswered progress requests. The member may drop some, or answer several with one response.
     progress_requests: VecDeque<Sent>,
     awaits_progress: bool,
 }
@@ -275,8 +275,8 @@ impl WatchStream {
                 format!("watch {id} stays open without permission")
             })?;
             watch.check_delivered(ledger, store.revision())?;
-            // The member skips the notification after an interval with an event, and each interval may
-            // be 10 % longer.
+            // Allow 2.5 intervals of silence: the member skips the notification after an interval with an
+            // event, and each interval may be 10% longer.
             let silent_since =
                 watch.last_message.max(ledger.first_time_of(watch.request.start_revision));
             let is_late = ledger.now - silent_since > round * 5 / 2;

@@ -1,4 +1,5 @@
-//! The operator takes a point that a refusal offers, by its printed name.
+//! A refused restore offers other restore points. The simulated operator retries with the printed name of
+//! one.
 
 use quorra_core::backup::{Recovered, Refusal, Refused, Request};
 
@@ -7,7 +8,8 @@ use crate::backup_target::as_advised;
 use crate::check::{Rule, Violation};
 
 impl BackupWorld {
-    /// The restored point and the number of its history. None if even the advice gives nothing.
+    /// Restores `request`, or if that is refused, one of the offered points. Returns the number of the
+    /// cluster that the data comes from, and the data. `None` if nothing could be restored.
     pub(super) fn restore_as_advised(
         &mut self,
         request: &Request,

@@ -1,4 +1,4 @@
-//! A cluster of replicas whose disks and connections take only one turn.
+//! A cluster of replicas whose disk operations and messages complete by the next turn (event-loop iteration).
 
 use std::time::Duration;
 
@@ -34,9 +34,9 @@ pub(super) struct Member {
     pub(super) is_forced: bool,
     is_isolated: bool,
     is_stopping: bool,
-    /// The term in which it has proposed a cluster key.
+    /// The last term in which this member has proposed a cluster key, which backups need before they start.
     keyed_in: Term,
-    /// The term in which this process has asked to be published.
+    /// The last term in which this process has proposed to publish its name and client URLs.
     published_in: Term,
     inbox: Vec<Input>,
 }
@@ -72,7 +72,8 @@ impl Member {
 
 pub(super) struct Cluster {
     pub(super) members: Vec<Member>,
-    /// The highest format level of the version that is started next.
+    /// The highest data format level that members support when they next start. A lower one simulates an
+    /// older version.
     pub(super) level: Level,
     settings: Settings,
     requests: u64,
@@ -195,7 +196,7 @@ impl Cluster {
         self.tell(seat, Input::Request(RequestId(self.requests), request));
     }
 
-    /// Gives a turn to each member that has work. Returns the tasks that they have begun.
+    /// Gives a turn to each member that has work. Returns the backup tasks that they have begun.
     pub(super) fn run(
         &mut self,
         now: u64,
@@ -223,7 +224,8 @@ impl Cluster {
         }
         let mut effects = Effects::new();
         inbox.drain(..).for_each(|input| replica.step(time, input, &mut effects));
-        // Entries may leave the memory as soon as they are applied.
+        // Copy the new entries before the flush applies them, because the replica may then drop them from
+        // memory.
         let indices = history.applied.0 + 1..=replica.raft().last().index.0;
         let entries =
             Vec::from_iter(indices.filter_map(|it| replica.raft().entry(Index(it)).cloned()));

@@ -25,7 +25,8 @@ impl Restorable {
 }
 
 impl BackupWorld {
-    /// A new full backup is about to replace older pieces, so its damage matters most.
+    /// Sometimes truncates a full backup that was just uploaded. Such damage matters most, because retention
+    /// is about to delete the older pieces that this backup replaces.
     pub(super) fn damage_new_full(&mut self, piece: Piece) {
         if self.damage_rate == 0 || piece.taken().is_none() {
             return;

@@ -1,5 +1,8 @@
 //! The checks after the faults have ended: what a cluster reports about its backup is true, and what
 //! retention promises can be restored.
+//!
+//! A *history* is what one cluster has committed. A cluster that was started from its data has a *child*
+//! history. The *window* is the recent period that `--backup-keep` keeps restorable.
 
 use std::collections::BTreeSet;
 
@@ -11,9 +14,9 @@ use super::{BackupWorld, SECOND};
 use crate::chance::nanos;
 use crate::check::{Rule, Verdict, Violation};
 
-/// The time allowed for an election, a takeover of the backup and a first full backup.
+/// The time allowed to elect a leader, and for that leader to resume the backup and store a full backup.
 const TAKEOVER_TIME: u64 = 8 * SECOND;
-/// The time allowed to verify one piece, including the pause after it.
+/// The time allowed to verify one backup file, including the pause after it.
 const READ_TIME: u64 = SECOND / 50;
 
 fn is_working(progress: &Progress) -> bool {
@@ -24,7 +27,8 @@ fn is_working(progress: &Progress) -> bool {
 }
 
 impl BackupWorld {
-    /// Every member must report that some member could not take over, whichever one leads.
+    /// Called while one member has wrong backup flags. Every member must report that some member could not
+    /// continue the backup as leader.
     pub(super) fn check_wrong_flags_are_reported(&mut self, number: usize) -> Verdict {
         let reports = |replica: &Replica| {
             let mut members = replica.backup_health().into_iter().flat_map(|it| it.members);
@@ -54,14 +58,15 @@ impl BackupWorld {
                     format!("c{number} reports {:?} of an intact target", progress.losses)
                 })?;
             }
-            // After a loss too, the backup must protect the present state again.
+            // Even if backup files were lost, the current state must be restorable again by now.
             let revision = self.model.histories[number].revision;
             self.demand(Goal::Latest, progress.series, revision)?;
         }
         (0..4).try_for_each(|_| self.try_any_restore())
     }
 
-    /// Waits for a verification that has begun after this call. One may be under way.
+    /// Waits until two verifications of the backup have finished, because the first may have begun before
+    /// this call.
     fn await_verification(&mut self, number: usize) -> Result<Progress, Violation> {
         let interval = self.settings.safeguards.verify_interval + self.audit_interval();
         let round = nanos(interval) + self.target.objects.len() as u64 * READ_TIME;
@@ -82,7 +87,8 @@ impl BackupWorld {
         self.settings.policy.log_interval * 7
     }
 
-    /// Whether each history has begun from the one before, after that one had ended.
+    /// Whether no backup file was lost or damaged, and each history is a child of the previous one that began
+    /// after its parent's last upload.
     fn is_plain_succession(&self) -> bool {
         let is_plain = self.model.histories.windows(2).enumerate().all(|(parent, pair)| {
             [Origin::Restored(parent), Origin::Forced(parent)].contains(&pair[1].origin)
@@ -125,8 +131,8 @@ impl BackupWorld {
         Ok(())
     }
 
-    /// Requires a restore to include this revision. Only two refusals are allowed: a time goal after a
-    /// wrong clock, and the end of a child history that has no writes.
+    /// Requires a restore of `goal` to include this revision. It may be refused only if the goal is a time
+    /// and a clock was wrong, or if it would select a child history without writes.
     fn demand(&mut self, goal: Goal, series: Option<Series>, revision: i64) -> Verdict {
         let mut request = Request::new(goal);
         request.series = series.map(|series| series.to_string());
@@ -173,8 +179,8 @@ impl BackupWorld {
             Vec::from_iter(own.flat_map(|(series, _)| catalog.files_of(*series)))
         };
         let days = self.settings.safeguards.retention.days;
-        // Wrong clocks add calendar days, and so daily backups. To date a daily backup, the last heartbeat
-        // of each later term is kept.
+        // Wrong clocks add calendar days, and so daily backups. To tell a daily backup's age, retention also
+        // keeps the last heartbeat file (a leader's periodic marker) of each later term.
         let fulls = 3 + days * if self.model.has_wrong_clocks { 12 } else { 1 };
         let term = self.clusters[number].replicas().map(|it| it.raft().term().0).max();
         let most = 12 + 7 * fulls + days * 3 * term.unwrap_or(0) as usize;

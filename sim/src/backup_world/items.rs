@@ -11,7 +11,7 @@ use crate::chance::Chance;
 /// A lease TTL in seconds that is longer than any run.
 const TTL: u64 = 1_000_000;
 
-/// Each has a random name, and is never deleted.
+/// Something that a client has created. It has a random name, and is never deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Item {
     Directory(v2::Path),

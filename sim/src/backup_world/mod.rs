@@ -58,7 +58,7 @@ impl Settings {
             slice_keys: 1_000,
             tail_bytes_max: 1 << 20,
             quota_bytes: None,
-            // A cluster with leases has to become idle too.
+            // Lease checkpoints would keep adding entries, and the retention checks need an idle cluster.
             lease_checkpoint_interval: None,
             ..knobs.clone()
         };
@@ -85,7 +85,7 @@ pub(crate) struct BackupWorld {
     /// So many full backups in 1,000 are damaged right after their upload.
     damage_rate: u64,
     now: u64,
-    /// The clusters, with the same indexes as their histories in the model.
+    /// All clusters of the run. `model.histories` has what each has committed, at the same index.
     clusters: Vec<Cluster>,
     target: Target,
     /// What a member with a wrong `--backup-to` writes to.
@@ -139,7 +139,7 @@ impl BackupWorld {
         self.trace.note(self.now, Kind::Phase, || text);
     }
 
-    /// The clusters that the operator has not given up.
+    /// The numbers of the clusters that the operator has not shut down for good.
     fn living(&self) -> Vec<usize> {
         (0..self.clusters.len()).filter(|it| self.model.histories[*it].ended.is_none()).collect()
     }

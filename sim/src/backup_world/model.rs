@@ -1,5 +1,9 @@
-//! What each cluster has really committed and stored, in true time. A history is known by the cluster
-//! that the operator has started, never by the product's IDs.
+//! What each cluster has really committed and backed up, by the simulator's clock.
+//!
+//! Each cluster that the operator starts has one *history*, identified by the cluster's number and never by
+//! Quorra's own IDs. A *piece* is a backup file: a full backup or a run of log entries. A *series* is a chain
+//! of pieces without gaps. A *heartbeat* is an empty file by which a leader periodically records its
+//! progress.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +19,7 @@ use super::upload::Sender;
 use crate::backup_target::{Change, Key};
 use crate::check::{Rule, Verdict};
 
-/// The key of a member that was given the wrong file.
+/// The encryption key of a member that was given the wrong key file.
 pub(super) const WRONG_KEY: Key = 0;
 
 /// A committed put. No two have the same value.
@@ -25,27 +29,27 @@ pub(super) struct Write {
     pub(super) revision: i64,
     pub(super) stamp: WallTime,
     pub(super) committed: u64,
-    /// The series in which a leader has stored it as a part of the log.
+    /// The series that has this write in a log piece, once a leader has stored one.
     pub(super) logged_in: Option<Series>,
     key: Bytes,
     value: Bytes,
 }
 
-/// How a history has begun, with the number of the one that it comes from.
+/// How a history has begun. The number identifies its parent, the history whose data it started from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Origin {
     #[default]
     Empty,
     Restored(usize),
     Forced(usize),
-    /// From copies of the disks. The members cannot know that.
+    /// Started from copies of the parent's disks. To the members, this looks like an ordinary restart.
     Copied(usize),
 }
 
 #[derive(Debug, Default)]
 pub(super) struct History {
     pub(super) origin: Origin,
-    /// Below format level 3, a state cannot record where it comes from.
+    /// Whether the cluster's own state can record its parent, which needs format level 3.
     pub(super) knows_origin: bool,
     pub(super) begun: u64,
     pub(super) ended: Option<u64>,
@@ -56,12 +60,13 @@ pub(super) struct History {
     pub(super) items: Vec<(Index, Item)>,
     pub(super) revision: i64,
     pub(super) applied: Index,
-    /// When its first piece reached the target, and its last file.
+    /// When this history's first piece reached the target. `last_stored` is for its latest file of any kind.
     pub(super) first_stored: Option<u64>,
     pub(super) last_stored: u64,
     /// When the upload of its newest heartbeat began.
     pub(super) last_heartbeat: u64,
-    /// The last entry that a leader has stored, and the last one that a heartbeat has followed.
+    /// The last entry that a leader has stored in a log piece. `confirmed` is its value at the latest
+    /// heartbeat.
     stored: Index,
     pub(super) confirmed: Index,
     /// In which term, and when, a leader first completed an encrypted backup.
@@ -119,7 +124,7 @@ impl History {
         }
     }
 
-    /// The present leader gets the result of a task.
+    /// Records the result of a backup task whose sender is still the leader.
     pub(super) fn on_done(&mut self, now: u64, sender: &Sender, done: &Done, changes: &[Change]) {
         if let Some(Piece { series, end, content: Content::Log { after }, .. }) = done.stored() {
             let writes = self.writes.iter_mut();
@@ -159,7 +164,7 @@ pub(super) struct Model {
 
 impl Model {
     pub(super) fn new(window: u64) -> Self {
-        // Heartbeats count whole milliseconds.
+        // Require one millisecond less, because heartbeats record times in whole milliseconds.
         Self { window: window.saturating_sub(1_000_000), ..Self::default() }
     }
 

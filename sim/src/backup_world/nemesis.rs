@@ -14,7 +14,7 @@ use crate::check::Verdict;
 use crate::core_world::clock::Skew;
 use crate::faults::Fault;
 
-/// The kinds of faults that a seed has. The fewer there are, the less a restore may refuse.
+/// The kinds of faults that a seed has. The fewer there are, the fewer refused restores the checks excuse.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Hazards {
     failure_rate: u64,
@@ -187,7 +187,7 @@ impl BackupWorld {
         self.note("the faults end".into());
         (self.target.failure_rate, self.target.quota, self.target.protection) = (0, None, 0);
         self.damage_rate = 0;
-        // Late tasks arrive, and members that were asked to stop exit.
+        // Wait until delayed backup tasks have reached the target, and stopping members have exited.
         self.pass(3 * SECOND)?;
         for number in self.living() {
             self.wait(3 * SECOND, |world| !world.clusters[number].is_stopping())?;

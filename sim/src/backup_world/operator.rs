@@ -39,7 +39,7 @@ impl BackupWorld {
         let starts =
             cluster.replicas().map(|it| (it.status().applied_index, it.state().revision()));
         let (applied, revision) = starts.max().expect("a cluster has members");
-        // A copy has yet to replay its WAL.
+        // A member on a copied disk has not replayed its WAL yet, so take the starting point from the model.
         let (applied, revision) = match origin {
             Origin::Forced(parent) | Origin::Copied(parent) => {
                 let last =
@@ -78,7 +78,7 @@ impl BackupWorld {
         self.launch(members, Origin::Empty, 0)
     }
 
-    /// Adds a key to all key files, which members read again while they run.
+    /// Adds a backup encryption key to all key files, which members reload while they run.
     pub(super) fn rotate_key(&mut self) {
         self.note("the operator adds a key".into());
         self.model.keys.push(self.model.keys.len() as u64 + 1);
@@ -103,7 +103,7 @@ impl BackupWorld {
         let kept = self.model.histories[number].revision;
         let originals = self.clusters[number].members.iter();
         let mut copies = Vec::from_iter(originals.map(|it| it.copy(self.chance.fork())));
-        // The copies lag behind by these writes.
+        // Write to the original cluster, so that the disk copies lag behind it.
         for _ in 0..self.chance.pick(&[0, 2, 8]) {
             self.write(number);
             self.pass(STEP)?;
@@ -146,7 +146,8 @@ impl BackupWorld {
         }
         let has_stopped = self.wait(6 * SECOND, |world| !world.clusters[number].is_stopping())?;
         Rule::LastUpload.require(has_stopped, || format!("c{number} does not stop"))?;
-        // Without a spool, the WAL may be gone before it is uploaded.
+        // If no WAL is kept just for the backup (`spool_bytes` is 0), entries may be gone before their
+        // upload.
         if self.settings.policy.spool_bytes == 0 {
             return Ok(());
         }

@@ -1,4 +1,7 @@
 //! Restores, and the rule that each gives the requested point of the intended history, or refuses.
+//!
+//! A *history* is what one cluster has committed. A cluster that was started from its data has a *child*
+//! history. A *series* is a chain of backup files without gaps.
 
 use std::collections::BTreeMap;
 
@@ -42,8 +45,8 @@ impl BackupWorld {
         self.restore_as_advised(&request, self.target.objects.keys().nth(place).cloned()).map(drop)
     }
 
-    /// Restores without the permission to read `denied`, and checks the result. Returns it with the
-    /// number of its history.
+    /// Restores without the permission to read the file `denied`, and checks the result. Returns the result
+    /// with the number of the history that it matches.
     pub(super) fn restore(
         &mut self,
         request: &Request,
@@ -63,7 +66,8 @@ impl BackupWorld {
             Err(refusal) => return Ok(Err(refusal)),
         };
         let mut verdict = Ok(());
-        // Copies of one disk share the series that was written before they were made.
+        // Clusters on copies of the same disks share the series from before the copy, so any of them may
+        // match.
         let original =
             self.model.writers[&recovered.series].first().map(|it| self.model.original(*it));
         for number in
@@ -148,7 +152,7 @@ impl Model {
         })
     }
 
-    /// Whether a goal could mean another history than the chosen one.
+    /// Whether `goal` also fits the history `other`, so that restoring `chosen` was ambiguous.
     fn could_mean(&self, other: usize, chosen: usize, goal: Goal) -> bool {
         let history = &self.histories[other];
         let Some(first) = history.first_stored.filter(|_| history.last_heartbeat > 0) else {
@@ -170,7 +174,8 @@ impl Model {
         }
     }
 
-    /// Whether a history descends from another one that has not run beside its child.
+    /// Whether `child` descends from `ancestor`, and the ancestor had stopped backing up when its direct
+    /// descendant began to.
     fn has_succeeded(&self, child: &History, ancestor: usize) -> bool {
         child.parent().is_some_and(|parent| {
             match self.original(parent) == self.original(ancestor) {

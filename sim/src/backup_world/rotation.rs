@@ -1,12 +1,13 @@
-//! After the operator adds a key, the present state can soon be restored with that key alone.
+//! After the operator adds a backup encryption key, the current state can soon be restored with that key
+//! alone.
 
 use quorra_core::backup::{Goal, Request};
 
 use super::{BackupWorld, SECOND};
 use crate::check::{Rule, Verdict};
 
-/// The time allowed for the next upload, a takeover and a full backup. It is shorter than any interval
-/// between scheduled full backups.
+/// The time allowed for the leader to notice the new key at its next upload, and to store a full backup. It
+/// is shorter than any interval between scheduled full backups.
 const ROTATION_TIME: u64 = 3 * SECOND / 2;
 const ELECTION_TIME: u64 = 8 * SECOND;
 
@@ -17,7 +18,8 @@ impl BackupWorld {
         let Some((number, leader)) = found else { return Ok(()) };
         self.rotate_key();
         let mut patience = ROTATION_TIME;
-        // The next leader learns from the heartbeats which key a full backup has.
+        // Sometimes restart the leader first. The next one learns from the `.meta` files in the target which
+        // key a full backup has, so none of them may be lost.
         if !self.model.has_lost_notes() && self.chance.per_mille(400) {
             self.note(format!("c{number} m{leader} restarts before it can store a full backup"));
             self.target.rejects_fulls = true;

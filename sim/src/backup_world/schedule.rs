@@ -1,4 +1,5 @@
-//! When members use the target: not too often after a failure, and at their intervals without faults.
+//! Checks when members access the backup target: not too soon after a failure, and at the configured
+//! intervals when there are no faults.
 
 use quorra_core::backup::{Done, Piece};
 use quorra_core::replica::Request;
@@ -17,7 +18,7 @@ const RETRY_PAUSE: u64 = SECOND / 4;
 const FAILURES_MAX: usize = 8;
 /// How late a task may be, if leadership is transferred when it is due.
 const SLACK: u64 = SECOND / 2;
-/// A follower looks at the target after so many log intervals.
+/// A follower tests its access to the target once in this many log upload intervals.
 const INTERVALS_PER_PROBE: u64 = 6;
 const OBSERVED_MAX: u64 = 8 * SECOND;
 
@@ -64,9 +65,11 @@ impl BackupWorld {
         })
     }
 
-    /// Asks for a full backup, transfers leadership, and looks at what follows.
+    /// Requests a full backup, transfers leadership, and checks the intervals of the backup tasks that
+    /// follow.
     pub(super) fn check_schedule(&mut self) -> Verdict {
-        // Without a spool, a checkpoint can cut the log, and a full backup then begins a new series.
+        // If no WAL is kept just for the backup (`spool_bytes` is 0), entries can be dropped before their
+        // upload. That gap would cause an unscheduled full backup.
         let is_plain = self.settings.policy.spool_bytes > 0
             && self.model.harmed.is_empty()
             && !self.model.has_wrong_clocks;
@@ -105,7 +108,8 @@ impl BackupWorld {
         let is_repeated = heir != leader
             && of_old_leader.iter().any(|it| it.abs_diff(transfer * STEP) < STEP / 2);
         check_pace("full backups", &fulls[skipped..], (full_interval, time), is_repeated.into())?;
-        // Each full backup and each takeover begins another round.
+        // The leader writes a heartbeat file once per log interval. Each full backup, and the change of
+        // leader, may cause an early one.
         let heartbeats = times(&|it| it.kind == Kind::Heartbeat);
         check_pace("heartbeats", &heartbeats, (log_interval, time), fulls.len() + 1)?;
         for seat in self.clusters[number].seats().filter(|it| ![leader, heir].contains(it)) {

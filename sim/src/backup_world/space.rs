@@ -1,4 +1,5 @@
-//! Retention frees a full target, also past an object that it cannot delete.
+//! Checks that retention frees space in a backup target at its quota, even if the oldest file cannot be
+//! deleted.
 
 use quorra_core::backup::{Goal, Piece};
 use quorra_core::replica::Request;
@@ -6,7 +7,8 @@ use quorra_core::replica::Request;
 use super::{BackupWorld, SECOND, STEP};
 use crate::check::{Rule, Verdict};
 
-/// The time allowed for a failed upload and the audits after it.
+/// The time allowed for a failed upload, and for the leader's next scans of the target, which apply
+/// retention.
 const PATIENCE: u64 = 10 * SECOND;
 
 impl BackupWorld {

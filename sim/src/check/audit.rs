@@ -1,4 +1,5 @@
-//! Every response has an audit record, or is counted in a gap. The simulated queue is full now and then.
+//! Checks that every response has an audit record. The simulated queue is full now and then, and a `gap`
+//! record must then report how many records were dropped.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
-//! A compaction frees what was deleted. Of the keys that its own revision deleted, only the
-//! tombstones stay.
+//! Checks that a compaction frees deleted values. Of the keys deleted at exactly the compaction revision,
+//! only the tombstones may stay.
 
 use bytes::Bytes;
 use quorra_core::format::Level;
@@ -20,8 +20,8 @@ pub fn kept_value(state: &State) -> Option<String> {
     Some(format!("{key} was deleted and compacted at revision {revision}, and its value is kept"))
 }
 
-/// Describes the blocks of a member at rest if they exceed its live records by more than a tenth,
-/// beside the two blocks that were being filled at the last compaction.
+/// Describes the waste if an idle member's memory blocks exceed its live records by more than a tenth. Two
+/// more blocks are allowed: those that were being filled at the last compaction.
 pub(crate) fn kept_blocks(state: &State) -> Option<String> {
     // The caller polls, and measuring visits every version, so measure only once the store is idle.
     if state.v3().has_work() {

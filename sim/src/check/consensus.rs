@@ -129,8 +129,8 @@ impl Consensus {
         })
     }
 
-    /// Records and checks a member's state after a turn. `now` is true time. `entry` looks up the part of the
-    /// member's log that is in memory.
+    /// Records and checks a member's state after an event-loop iteration. `now` is the simulator's time.
+    /// `entry` looks up the part of the member's log that is in memory.
     ///
     /// # Errors
     ///
@@ -236,8 +236,8 @@ impl Consensus {
     }
 
     fn agrees(&mut self, member: MemberId, (index, hash): (Index, u64)) -> Verdict {
-        // Members must detect and repair this divergence themselves, so only their final states have to be
-        // equal.
+        // This deliberately injected bug makes states diverge. Members must detect and repair that
+        // themselves, so only their final states have to be equal.
         if Bug::DivergentApply.is_planted() {
             return Ok(());
         }
@@ -259,7 +259,7 @@ impl Consensus {
     ///
     /// # Errors
     ///
-    /// When the ledger, which must be complete, does not remove the member.
+    /// When no applied entry removes the member. All applied entries must have been observed by now.
     pub fn left(&self, member: MemberId) -> Verdict {
         let removed = self.membership.removes(member);
         Rule::MembershipChange

@@ -1,4 +1,5 @@
-//! State that is derived from other state must equal its source. The state's hash covers only a part.
+//! Checks that derived state agrees with what it is derived from. Comparing state hashes is not enough,
+//! because a hash covers only a part of the state.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +41,8 @@ pub(crate) fn check_state(replica: &Replica, ledger: &BTreeMap<Index, Entry>) ->
     })
 }
 
-/// Whether every entry up to this one is known. After a restore or a forced start, the first ones are not.
+/// Whether `ledger`, the committed log, has every entry up to `applied`. It lacks the first ones after a
+/// restore or `--force-new-cluster`.
 pub(crate) fn is_replayable(ledger: &BTreeMap<Index, Entry>, applied: Index) -> bool {
     ledger.range(..=applied).count() as u64 == applied.0
 }

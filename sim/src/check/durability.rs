@@ -3,6 +3,8 @@
 //! The WAL records that a member submits are parsed, and count once the disk has synced them. So a
 //! vote, an acknowledgement or a commit that runs ahead of the disk is caught at that step, without
 //! waiting for a crash that would expose it.
+//!
+//! A *turn* is one event-loop iteration of a member. A *ticket* is the sequence number of a batch of writes.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -23,11 +25,12 @@ struct Synced {
     /// The terms of the entries after `floor`.
     terms: Vec<Term>,
     commit_index: Index,
-    /// The newest record has entries or a new hard state, or was written before its predecessor was synced.
+    /// Another WAL record is needed to prove that all data was synced: the newest one has entries or a new
+    /// hard state, or was written before its predecessor was synced.
     is_open: bool,
     /// Submitted, and not synced yet.
     pending: VecDeque<(Ticket, Record)>,
-    /// A batch has failed, so later ones prove nothing.
+    /// A batch of writes has failed, so later batches do not count as synced.
     has_failed: bool,
     /// Disk damage may have destroyed entries up to this index that a leader still counts as acknowledged.
     lost_up_to: Index,
@@ -59,7 +62,7 @@ impl Synced {
         self.terms.get(usize::try_from(place).ok()?).copied()
     }
 
-    /// Without a term, any entry at that index counts.
+    /// Whether the entry at `index` is synced and has this term. With `None`, any term matches.
     fn holds(&self, index: Index, term: Option<Term>) -> bool {
         index <= self.floor || self.term(index).is_some_and(|own| term.is_none_or(|it| it == own))
     }
@@ -125,7 +128,7 @@ fn vote(HardState { term, vote }: HardState) -> String {
 }
 
 impl Durability {
-    /// Records a batch that a member has submitted to its WAL lane.
+    /// Records a batch of WAL writes that a member has submitted to its disk.
     pub(crate) fn submitted(&mut self, member: MemberId, ticket: Ticket, operations: &[DiskOp]) {
         let pending = &mut self.members.entry(member).or_default().pending;
         for operation in operations {

@@ -16,7 +16,8 @@ use quorra_core::time::Instant;
 
 use super::{Rule, Verdict};
 
-/// The lease clock advances by at most this much between two turns.
+/// The clock by which a leader expires leases advances by at most this much between two turns (event-loop
+/// iterations), even if the process was paused for longer.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Tracks the leases that one process inherits as leader.

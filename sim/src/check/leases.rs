@@ -19,7 +19,7 @@ use crate::history::{History, Operation, Outcome};
 
 /// The tolerance for clock rounding, in nanoseconds.
 const ROUNDING: u64 = 1_000;
-/// How late a lease may expire in a fast world, in nanoseconds.
+/// How late a lease may expire in a run with no faults and a fast network and disks, in nanoseconds.
 const LATE: u64 = 700_000_000;
 
 /// The acknowledged grants and keep-alives of each lease ID. Their order does not matter, because all leases
@@ -82,8 +82,10 @@ impl Promises {
     }
 }
 
-/// In a fast world, no lease outlives the newest request that names it by much more than its TTL. And
-/// if leaders checkpoint leases, they have done so before the first one expires.
+/// Checks that no lease outlives its last grant or keep-alive by much more than its TTL. Only for runs with
+/// no faults and a fast network and disks.
+///
+/// If lease checkpoints are enabled, one must also be in the log before the first expiry.
 pub(crate) fn check_timely(
     now: u64,
     leader: &Replica,

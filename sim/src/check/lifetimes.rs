@@ -20,7 +20,8 @@ pub struct Times<'a> {
     pub applied_at: &'a BTreeMap<Index, u64>,
     /// How fast members' clocks run at most, in thousandths of true time.
     pub clock_speed: u64,
-    /// The times at which a leader fell back to its wall clock, because no member knew the cluster time.
+    /// The times at which a leader fell back to its wall clock, because no member knew the cluster time, the
+    /// shared clock by which v2 nodes expire.
     pub forgotten: &'a [u64],
     /// The largest skew of wall clocks, against true time or each other, in nanoseconds.
     pub clock_spread: u64,
@@ -75,7 +76,8 @@ impl Lifetimes {
     ///
     /// When the node expired too early.
     pub(super) fn ended(&self, times: Times<'_>, at: Index, event: &Event) -> Verdict {
-        // A directory keeps its index when it gets a new TTL (etcd).
+        // Directories are skipped. As in etcd, they keep their index when they get a new TTL, so the index
+        // does not identify the write that set it.
         let file = event.previous.as_ref().filter(|node| !node.directory);
         let given = file.and_then(|node| self.given.get(&node.modified_index));
         let (Some((started, lifetime)), Some(applied)) = (given, times.applied_at.get(&at)) else {

@@ -1,8 +1,8 @@
 //! Checks membership changes from outside.
 //!
-//! The ghost state is the membership at each index, derived from the ledger of applied entries. A member's
-//! log shows whether its leader followed the rules that make single-server changes safe (see
-//! `quorra_core::raft`). Its member list must equal the derived one.
+//! The checker keeps ghost state, which no member can see: the membership at each index, derived from the
+//! ledger (all applied entries). A member's log shows whether its leader followed the rules that make
+//! single-server changes safe (see `quorra_core::raft`). Its member list must equal the derived one.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -23,13 +23,13 @@ const WASTE: u64 = 3;
 pub struct Healed {
     /// The member's position in the simulated cluster.
     pub seat: usize,
-    /// See [`bound`].
+    /// The most bytes that the member may hold. See [`bound`].
     pub most: u64,
-    /// Its replica, or its host.
+    /// The value whose memory is measured: the member's `Replica`, or the `Host` that contains it.
     pub process: Box<dyn Any>,
 }
 
-/// The most bytes that a member may hold after applying this ledger.
+/// The most bytes that a member may hold after applying `ledger`, the committed log.
 ///
 /// The limit covers the state, the tail of the log, and the v2 event history with two values per event.
 /// Recovered entries keep the buffers alive that they were read into at startup, which are at most `found`
@@ -51,7 +51,8 @@ pub fn bound(
     // `tail_bytes_max`.
     let surplus = sizes.iter().sum::<u64>().min(knobs.tail_bytes_max as u64) - tail;
     let buffers = 2 * (found + peers as u64 * sizes.iter().sum::<u64>());
-    // Two blocks of records are being filled. `compaction::kept_blocks` limits the dead bytes.
+    // The v3 store keeps records in memory blocks, two of which are partly filled. Dead bytes in blocks are
+    // allowed here, because `compaction::kept_blocks` limits them.
     let footprint = replica.state().v3().footprint();
     let blocks = (2 * footprint.block_bytes + footprint.held_bytes - footprint.live_bytes) as u64;
     BASE_BYTES + blocks + surplus + buffers + WASTE * (replica.status().state_bytes + tail + events)

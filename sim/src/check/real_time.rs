@@ -9,7 +9,7 @@ use super::{Rule, Verdict};
 /// An operation's place in time and in the order of changes.
 #[derive(Clone, Copy, Debug)]
 pub struct Placed {
-    /// The call's number, and the seat of the member that served it.
+    /// The call's number, and the number of the member that served it.
     pub call: (usize, usize),
     /// What `position` counts.
     pub unit: &'static str,
@@ -19,7 +19,7 @@ pub struct Placed {
     pub ended: u64,
     /// The revision or index that the operation observed or, for a write, created.
     pub position: u64,
-    /// Whether it made that change.
+    /// Whether the operation is the write that created `position`.
     pub changes: bool,
     /// Whether it is linearizable, and so must observe everything that completed before it began.
     pub fresh: bool,

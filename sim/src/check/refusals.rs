@@ -14,7 +14,7 @@ const fn refusal(causes: &'static [(Scope, &[Cause])]) -> Need<'static> {
     Need { rule: Rule::Refusal, causes, delay: 0 }
 }
 
-/// A timeout, a lost leader, or a connection that ends without a response.
+/// The causes that can explain a timeout, a lost leader, or a connection that ends without a response.
 pub(crate) const UNAVAILABLE: Need<'_> = Need {
     rule: Rule::Answered,
     causes: &[
@@ -24,7 +24,8 @@ pub(crate) const UNAVAILABLE: Need<'_> = Need {
     ],
     delay: 0,
 };
-/// The memory limit is a cause too, because it is reported as this error to peers at format level 1.
+/// The causes that can explain "database space exceeded". The memory limit is one, because it is reported as
+/// this error to peers that support only the oldest data format (level 1).
 const NO_SPACE: Need<'_> = refusal(&[
     (Listed, &[Cause::Quota, Cause::FullDisk, Cause::NoSpaceAlarm, Cause::AlarmRequest]),
     (Any, &[Cause::MemoryLimit]),
@@ -70,7 +71,8 @@ pub(crate) struct Failed {
     seat: usize,
     started: u64,
     failure: Failure,
-    /// A health check and v2's auth API fail for many reasons, and do not say which.
+    /// Whether the call is a health check or a v2 auth request. Those fail for many reasons, and do not say
+    /// which.
     is_vague: bool,
 }
 
@@ -88,7 +90,7 @@ impl Failed {
     pub(crate) fn check(self, world: &mut impl World) -> Verdict {
         let Self { call, seat, started, failure, is_vague } = self;
         let need = match failure {
-            // The rule `MembershipChange` judges these.
+            // Refused membership changes are checked elsewhere, under `Rule::MembershipChange`.
             Failure::Membership(_) => return Ok(()),
             Failure::NoSpace => NO_SPACE,
             Failure::MemoryLimit(_) => MEMORY_LIMIT,

@@ -29,8 +29,8 @@ use crate::model;
 impl Models {
     /// The expected result of a v2 key request in the current state. `None` for other requests.
     ///
-    /// The request may have run under any of `Operation::claims`. A denial is correct if one of them is
-    /// denied, and any other result requires that one of them is permitted.
+    /// The request may have run under any identity in `Operation::claims`. A denial is correct if one of them
+    /// is denied, and any other result requires that one of them is permitted.
     fn expected_v2(&mut self, operation: &Operation) -> Option<Result<v2::Event, v2::Error>> {
         let permitted = self.readings(operation)?;
         let (denied, wants) = (is_denied(operation), |permitted: &bool| *permitted);
@@ -157,7 +157,8 @@ impl<'a> Claims<'a> {
         Ok(())
     }
 
-    /// Removes the denials that the current users and roles explain. Each denial needs one such state.
+    /// Removes from `denied` the operations that the current users and roles would deny. Any that remain
+    /// after the whole replay are violations.
     fn judge_denied(&mut self, state: &Models) {
         let is_permitted = |permitted: Vec<bool>| permitted.into_iter().all(|it| it);
         self.denied.retain(|operation| state.readings(operation).is_none_or(is_permitted));

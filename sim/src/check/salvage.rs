@@ -1,4 +1,5 @@
-//! Damaged files still yield a state that the cluster has had, and a repair does not change that.
+//! Checks salvage, which recovers what is intact from damaged files. It must yield a state that the cluster
+//! has had, even after a self-repair has set the files aside (moved them elsewhere).
 
 use std::collections::BTreeMap;
 
@@ -45,8 +46,8 @@ pub(crate) fn check_complete(seat: usize, disk: &Disk, recovered: &Replica) -> V
     })
 }
 
-/// Checks that a state that is replaced because it differs from the quorum's has a copy at `index` that
-/// survives a power cut.
+/// Checks a member that has replaced its state because it differed from the quorum's. A copy of the old
+/// state, at `index`, must survive a power cut.
 pub(crate) fn check_outvoted(seat: usize, disk: &Disk, index: Index, ledger: &Ledger) -> Verdict {
     let kept = disk.salvage_outvoted().map(|it| check(seat, it, ledger)).transpose()?;
     Rule::SetAside.require(kept == Some(index), || {
@@ -62,7 +63,8 @@ fn check(
 ) -> Result<Index, Violation> {
     let Salvaged { state, at, .. } = salvaged
         .map_err(|error| Rule::Salvage.broken(&format!("the salvage of m{seat} fails: {error}")))?;
-    // A member can record that an entry is committed, and crash before any member applies it.
+    // `ledger` has only applied entries, so it may end before the salvaged state: a member can record that an
+    // entry is committed, and crash before any member applies it.
     let is_known = ledger.range(..=at.index).count() as u64 == at.index.0;
     if is_known && !Bug::DivergentApply.is_planted() {
         let source = derived::replay(state.membership().cluster, ledger, at.index)?;

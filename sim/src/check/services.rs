@@ -1,4 +1,5 @@
-//! Checks that each response to a tenant matches the models at some log index during the call.
+//! Checks that each response to a tenant matches the models at some log index during the call. A tenant is a
+//! simulated client that uses v3 auth, leases, locks, elections or snapshots.
 //!
 //! Errors, tokens and lease grants carry no revision that would place them in the log. So each response comes
 //! with the range of indexes at which its member can have served it. The log is replayed, and a response that
@@ -21,7 +22,7 @@ use crate::tenants::{Ask, Told, hash};
 /// A tenant's request, its response, and the range of the log in which it was served.
 #[derive(Debug)]
 pub(crate) struct Observation {
-    /// The call's number and the seat of its member.
+    /// The call's number, and the number of the member that served it.
     pub(crate) call: (usize, usize),
     /// When the response arrived.
     pub(crate) time: u64,
@@ -48,7 +49,7 @@ struct Pending<'a> {
     callers: Vec<Caller>,
     /// The part in which a downloaded snapshot differs from the models at its index.
     difference: Option<&'static str>,
-    /// The last state that explains it, and that was outdated when the call began.
+    /// The last index whose state explains the response, but was already outdated when the call began.
     stale_at: Option<Index>,
 }
 
@@ -124,7 +125,7 @@ pub(crate) fn check_restored(
     let mut state = State::new();
     for entry in ledger.iter().take_while(|entry| entry.index <= index) {
         let command = decode(entry)?;
-        // The models do not follow an import, whose own rules compare it with its source.
+        // The models cannot replay an import from etcd. Other checks compare imported data with that etcd.
         if matches!(command, Some(Command { body: Body::Import(_), .. })) {
             Rule::ExactRestore.excuse();
             return Ok(());
@@ -205,7 +206,7 @@ impl State {
         self.explains_now(pending)
     }
 
-    /// Whether this state gives the answer without an entry of the call's own.
+    /// Whether this state explains the response as that of a call that wrote no matching log entry.
     fn explains_now(&self, pending: &mut Pending<'_>) -> bool {
         let seen = pending.seen;
         let Models { v3_auth, v3, v2, .. } = &self.models;

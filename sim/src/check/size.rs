@@ -1,7 +1,7 @@
 //! Checks that a member's disk usage is bounded by its state, however long it has run.
 //!
-//! A member keeps taking checkpoints and removes the log that they cover. So the log never much exceeds the
-//! checkpoint threshold plus the entries retained for lagging followers.
+//! A member keeps taking checkpoints (Raft snapshots on disk) and removes the log that they cover. So the log
+//! never much exceeds the checkpoint threshold plus the entries retained for lagging followers.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,8 @@ const CHECKPOINTS_MAX: usize = 3;
 
 /// Describes excess data on the disk of a member that has had time to clean up. Empty if there is none.
 ///
-/// The member must have applied the whole ledger. Each of its `starts` may have left a nearly empty segment.
+/// The member must have applied all of `ledger`, the committed log. Each of its `starts` may have left a
+/// nearly empty WAL segment.
 #[must_use]
 pub fn overgrown(
     disk: &Disk,
@@ -39,7 +40,7 @@ pub fn overgrown(
     let sizes = |from: Index| ledger.range(from.next()..).map(|(_, entry)| entry.payload.len());
     // The newest checkpoint is at this index, or earlier if the log is shorter than the retention limit.
     let checkpoint = Index(base.0 + knobs.entries_kept(status.member));
-    // A snapshot that replaces a divergent state leaves the log as it is.
+    // The checkpoint can also be later: a snapshot that replaces a divergent state does not shorten the log.
     let checkpoint = checkpoint.max(Index(disk.newest_checkpoint()));
     let uncovered = sizes(checkpoint).sum::<usize>() as u64;
     let due = knobs.checkpoint_log_bytes.max(status.state_bytes);

@@ -2,7 +2,7 @@
 
 use quorra_core::raft::{Index, Term};
 
-/// A member's Raft position and state hash after a turn.
+/// A member's Raft position and state hash after an event-loop iteration.
 #[derive(Clone, Copy, Debug)]
 pub struct View {
     /// The present term.

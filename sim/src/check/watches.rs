@@ -20,7 +20,7 @@ pub(crate) struct Watch {
     pub(crate) wants_previous: bool,
     /// The requested start revision. Zero starts after the current revision.
     pub(crate) start: i64,
-    /// The newest revision when it began.
+    /// The store's revision when the watch was created. `None` until then.
     pub(crate) opened: Option<i64>,
     /// The responses, each with its arrival time.
     pub(crate) responses: Vec<(u64, Response)>,

@@ -1,4 +1,7 @@
 //! Backs up one cluster under all faults of the core world, and checks what the target holds.
+//!
+//! A *piece* is a backup file: a full backup or a run of log entries. A *series* is a chain of pieces without
+//! gaps.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -59,7 +62,8 @@ impl Backups {
 }
 
 impl CoreWorld {
-    /// A cluster backs up only once it has a cluster key, which its host would propose.
+    /// Proposes a cluster key if the leader lacks one, because backups do not start without it. In production
+    /// the `Host` does this, which the core world does not run.
     pub(super) fn begin_history(&mut self) {
         let Some(seat) = self.backups.as_ref().and_then(|_| self.leader()) else { return };
         if let Some(backups) = self.backups.as_mut().filter(|it| it.key_due <= self.now)
@@ -137,7 +141,8 @@ fn last_command(ledger: &BTreeMap<Index, Entry>) -> Option<Index> {
     ledger.values().rfind(|entry| !entry.payload.is_empty()).map(|entry| entry.index)
 }
 
-/// A log piece holds only committed entries. So every point in it is right if its series' full backups are.
+/// Checks that a log piece holds only committed entries. A restore to any of them is then correct, provided
+/// that the full backup before it is.
 fn check_piece(target: &Target, name: &str, ledger: &BTreeMap<Index, Entry>) -> Verdict {
     let Some(piece) = Piece::parse(name).filter(|piece| piece.taken().is_none()) else {
         return Ok(());
@@ -151,7 +156,8 @@ fn check_piece(target: &Target, name: &str, ledger: &BTreeMap<Index, Entry>) -> 
         .require(wrong.is_none(), || format!("{piece} holds an entry that was not committed"))
 }
 
-/// Restores the start, the end and a random revision of each range.
+/// Restores the start, the end and a random revision of each restorable range of a series, and compares each
+/// with a replay of the log.
 fn check_series(
     backups: &mut Backups,
     catalog: &Catalog,

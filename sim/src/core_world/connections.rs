@@ -63,7 +63,8 @@ impl CoreWorld {
         Ok(())
     }
 
-    /// A large message delays the heartbeats behind it. Only a single entry may exceed the target.
+    /// Checks a message's size, because a large one delays the heartbeats behind it. An append may exceed
+    /// `append_bytes_target` only if it has a single entry.
     fn check_size(&self, from: usize, message: &raft::Message) -> Verdict {
         let (bytes, limit) = match message {
             raft::Message::Append { entries, .. } if entries.len() > 1 => (

@@ -1,4 +1,5 @@
-//! A scene: a quorum reports a state hash that differs from one member's, so that member replaces its state.
+//! A scripted scenario: a quorum reports a state hash that differs from one member's. That member is
+//! *outvoted*: it fences itself (stops serving), sets a copy of its state aside, and replaces it.
 //!
 //! The reports are altered in transit. The member's state is in fact correct, so all other checks still
 //! apply, and the copy that it sets aside can be compared with a replay of the log.
@@ -57,7 +58,8 @@ impl CoreWorld {
         self.members[seat].replica().map(|it| it.status().applied_index)
     }
 
-    /// Returns the index of the fenced state, or none if the member has applied another entry first.
+    /// Alters the hashes reported to the member until it fences itself, and returns its applied index.
+    /// Returns `None` if the member has applied another entry first.
     fn outvote_state(&mut self, seat: usize) -> Result<Option<Index>, Violation> {
         let Some(index) = self.applied_by(seat) else { return Ok(None) };
         self.divergence = Some(Divergence { seat, index });

@@ -14,9 +14,9 @@ use crate::check::{Rule, Verdict, Violation, require};
 use crate::disk::Crash;
 use crate::world::{World, disks, processes};
 
-/// The delay before a failed probe write is retried, in nanoseconds.
+/// The delay before a failed probe (a write that tests whether a member serves) is retried, in nanoseconds.
 const PROBE_INTERVAL: u64 = 100_000_000;
-/// A turn with this many effects counts as unbounded work.
+/// A turn (event-loop iteration) with this many effects counts as unbounded work.
 const EFFECTS_MAX: usize = 20_000;
 
 impl CoreWorld {

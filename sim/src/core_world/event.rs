@@ -10,7 +10,8 @@ use crate::world::Planned;
 /// A scheduled event.
 #[derive(Debug)]
 pub(super) enum Event {
-    /// A member takes a turn, if that incarnation is still running.
+    /// A member runs an event-loop iteration, unless it has restarted. Holds its number and its count of
+    /// starts.
     Turn(usize, u64),
     /// A message arrives.
     Deliver { sender: (usize, MemberId), to: usize, incarnation: u64, message: Message },
@@ -22,7 +23,7 @@ pub(super) enum Event {
     Backup(usize, u64, JobId, Box<Pending>),
     /// A client sends its next request.
     Client(usize),
-    /// A failed probe write is retried at this member.
+    /// A failed write that tests whether this member serves again is retried.
     Probe(usize),
     /// A member that may be a deposed leader is tested for stale reads, until the given time.
     Doubt(usize, u64),

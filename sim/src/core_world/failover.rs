@@ -1,4 +1,5 @@
-//! Scenes in which the leader is lost or badly placed, while the network loses nothing else.
+//! Scripted scenarios in which the leader is lost, or another member would be a better leader. The network
+//! has no other faults.
 
 use std::time::Duration;
 
@@ -15,7 +16,8 @@ use crate::history::Outcome;
 use crate::world::World;
 
 impl CoreWorld {
-    /// Like `cast`, but only with pre-vote, fast disks, and members that all support format level 4.
+    /// Decides at random whether to run a scenario, and returns the leader and a follower. Requires pre-vote,
+    /// fast disks, and members that all support format level 4.
     fn cast_current(&mut self, scene: &'static str) -> Option<(usize, usize)> {
         let is_current = |it: &Replica| it.levels().supported() >= Level::Four;
         let are_current = self.members.iter().filter_map(|it| it.replica()).all(is_current);
@@ -71,7 +73,7 @@ impl CoreWorld {
     /// each step. The renewals then stop, so that the leases expire.
     pub(super) fn transfer_leases(&mut self) -> Verdict {
         let Some((old, new)) = self.cast("leases outlive a transfer") else { return Ok(()) };
-        // No other client uses these.
+        // No other client uses these lease IDs.
         let leases = [2_001, 2_002, 2_003].map(LeaseId);
         for lease in leases {
             self.witness(old, Request::LeaseGrant { lease: Some(lease), ttl: 2 });
@@ -113,7 +115,8 @@ impl CoreWorld {
         if self.chance.per_mille(300) {
             self.network.separate(&[leader], &[follower]);
         }
-        // The longest wait before a first move is ten election timeouts, and it doubles for a second one.
+        // A leader waits at most ten election timeouts before it transfers leadership to a better member. The
+        // wait doubles for a second transfer.
         let (mut leaders, mut end) = (vec![leader], self.now + nanos(timeout * 14));
         self.run_until(|world| {
             if let Some(next) = world.leader().filter(|it| leaders.last() != Some(it)) {

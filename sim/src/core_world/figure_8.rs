@@ -35,9 +35,9 @@ pub(super) struct Figure8 {
     act: Act,
     /// When the present act ends at the latest.
     until: u64,
-    /// The seats of the old leader's group, leader first. The group is one member short of a quorum.
+    /// The members in the old leader's group, leader first. The group is one member short of a quorum.
     old: Vec<usize>,
-    /// The other seats.
+    /// The other voters.
     new: Vec<usize>,
     /// The old leader's last entry before the scene.
     before: Position,

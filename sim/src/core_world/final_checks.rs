@@ -1,5 +1,7 @@
 //! The end of a run: the faults end, the cluster must make progress and survive a power cut on all members,
 //! and the history is checked.
+//!
+//! A *seat* is the number of a simulated machine. A *scene* is a scripted fault sequence.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -29,8 +31,8 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 /// The number of writes with which `grow` pushes the log past the checkpoint threshold.
 const WRITES_TO_GROW: usize = 14;
-/// A leader that is cut off may have sent its removal only to a member that never wins an election.
-/// After so many attempts in a row, the next one is not disturbed.
+/// In `shrink`, a leader's removal is lost if it reaches only a member that never wins an election. After
+/// this many losses in a row, the next attempt runs without cut links.
 const LOST_REMOVALS_MAX: usize = 3;
 
 impl CoreWorld {
@@ -55,7 +57,7 @@ impl CoreWorld {
         }
         self.write_to_slow_disks()?;
         self.check_backups()?;
-        // A cluster with backups is never idle, and keeps its WAL longer than the scenes allow.
+        // A cluster with backups is never idle, and keeps more WAL than the scenes' disk usage checks allow.
         if self.backups.is_none() {
             self.stay_idle()?;
         }
@@ -133,7 +135,8 @@ impl CoreWorld {
         self.repair()?;
         self.outvote()?;
         self.diverge()?;
-        // Without pre-vote, the follower's higher term deposes the leader when the link returns.
+        // This scene cuts a follower off from the leader. Without pre-vote, the follower's higher term would
+        // depose the leader when the link returns.
         if self.swarm.is_fast() && self.swarm.knobs.pre_vote {
             self.keep_leader()?;
         }

@@ -1,5 +1,5 @@
-//! A scene: transactions that compare a range keep the leader's store busy. A list and a read-only
-//! compare, which each visit far fewer keys, must not wait until all of them are done.
+//! A scripted scenario: transactions that compare a range keep the leader's store busy. A list and a
+//! read-only compare, which each visit far fewer keys, must not wait until all of them are done.
 
 use quorra_core::replica::{Read, Request};
 use quorra_core::store::v3::{Range, Txn};

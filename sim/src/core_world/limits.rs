@@ -13,7 +13,8 @@ use crate::remedy;
 use crate::world::World;
 
 impl Process {
-    /// Looks at an input before the replica gets it. Returns the request if it must be rejected.
+    /// Inspects an input before the replica gets it. Returns the request ID if the input is a put that must
+    /// be rejected, because the member is at its quota or memory limit.
     pub(super) fn dooms(&mut self, input: &Input, quota_bytes: Option<u64>) -> Option<RequestId> {
         match input {
             Input::Memory { is_short } => self.is_short = *is_short,

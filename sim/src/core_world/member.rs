@@ -18,7 +18,7 @@ use crate::disk::Disk;
 pub(crate) use crate::member::{Standing, bootstrap, options, recover};
 use crate::world::Handicap;
 
-/// The inputs for a member's next turn, in the order in which a driver processes them.
+/// The inputs for a member's next turn (event-loop iteration), in the order in which they are processed.
 #[derive(Debug, Default)]
 pub(crate) struct Inbox {
     pub(crate) peers: Vec<Input>,
@@ -35,11 +35,11 @@ pub(crate) struct Process {
     pub(crate) handicap: Handicap,
     /// It is at its memory limit.
     pub(crate) is_short: bool,
-    /// How long a turn takes while a write blocks apply, in nanoseconds.
+    /// How long a turn takes while a large write is applied over several turns, in nanoseconds.
     pub(crate) busy_turn: u64,
     /// Whether the current turn has changed the term or the vote, but not the log.
     pub(crate) votes: bool,
-    /// Whether a peer has reported the cluster time to this process in an earlier turn.
+    /// Whether a peer has reported the cluster time, the shared clock for v2 TTLs, in an earlier turn.
     pub(crate) knows_time: bool,
     pub(crate) leases: InheritedLeases,
     pub(crate) steps: Steps,

@@ -100,7 +100,7 @@ impl CoreWorld {
     pub(super) fn is_dispensable(&self, seat: usize) -> bool {
         let Some(replica) = self.members[seat].replica() else { return false };
         let members = &replica.membership().members;
-        // This member may lag by several removals.
+        // This member's list may still have voters that other members know to be removed.
         let is_removed = |id| self.any_shows(|shown| shown.removed.contains(&id));
         let voters = members.values().filter(|it| !it.is_learner && !is_removed(it.id)).count();
         let is_member = members.contains_key(&self.members[seat].id());

@@ -4,8 +4,8 @@
 //! seeds a minute, and a crash between any two effects.
 //!
 //! Each member runs on a *seat*, a simulated machine with a disk, a clock and at most one process. A process
-//! takes turns as the production driver does: peer messages and disk completions first, then the tick, client
-//! requests and the flush. Its effects are then performed one by one.
+//! takes turns (event-loop iterations) as the production driver does: peer messages and disk completions
+//! first, then the tick, client requests and the flush. Its effects are then performed one by one.
 //!
 //! A run has three phases. In the first (*trouble*), faults are injected while clients send requests, and
 //! every step is checked. Then the faults end, and a quorum must make progress within a time limit before the
@@ -110,7 +110,7 @@ pub struct CoreWorld {
     is_overwhelmed: bool,
     /// Forces a fault at the next critical moment (see `moments`), even after the fault phase.
     jinx: bool,
-    /// The Figure 8 scene. Other faults are suspended while it runs.
+    /// The scripted scenario of the Raft paper's Figure 8. Other faults are suspended while it runs.
     figure_8: Option<Figure8>,
     divergence: Option<Divergence>,
     /// The operator's last call to free space.
@@ -132,7 +132,7 @@ impl CoreWorld {
         Self::of_case(seed, plant, &Case::default(), Trace::new(told))
     }
 
-    /// The world of a seed, changed as the case says.
+    /// The world that `seed` generates, with the overrides in `case`.
     #[must_use]
     pub fn of_case(seed: u64, plant: Option<Plant>, case: &Case, trace: Trace) -> Self {
         let (swarm, mut chance) = case.draw(seed, |swarm| add_learner(seed, swarm));
@@ -257,9 +257,10 @@ impl CoreWorld {
     }
 }
 
-/// Where no operator changes the members, many clusters get one learner for the whole run.
+/// Gives 40% of the runs without membership faults one learner, which stays for the whole run.
 fn add_learner(seed: u64, swarm: &mut Swarm) {
-    // The limits of a rollback are computed for the initial members.
+    // Rolled-back and emptied directories are excluded too, because the checks of whether the cluster
+    // tolerates them count only the initial members.
     let excluded = [Fault::Membership, Fault::RolledBackDirectory, Fault::EmptiedDirectory];
     if !excluded.into_iter().any(|it| swarm.draws(it)) && Chance::new(!seed).per_mille(400) {
         swarm.spares = 1;

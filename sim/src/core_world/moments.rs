@@ -67,7 +67,7 @@ impl CoreWorld {
     }
 
     /// Decides whether to inject a fault now, with probability `per_mille` if the run has drawn `fault` (any
-    /// fault for `None`). Always true once after `jinx` was set.
+    /// fault for `None`). A scenario can set `jinx` to force the next call to return true.
     fn is_bad_moment(&mut self, fault: Option<Fault>, per_mille: u64) -> bool {
         let faults = &self.swarm.faults;
         let is_possible = fault.map_or(!faults.is_empty(), |fault| faults.contains_key(&fault));

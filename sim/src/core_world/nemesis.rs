@@ -91,8 +91,8 @@ impl World for CoreWorld {
 
     fn forget(&mut self, seat: usize) {
         self.members[seat].newest_vote = None;
-        // Drop the member's messages in flight: peers close an incarnation's connections after a handshake
-        // with a later one.
+        // Drop the member's messages in flight. Real peers close the connections of its old process after a
+        // handshake with the new one.
         self.queue.cancel(|it| matches!(it, Event::Deliver { sender, .. } if sender.0 == seat));
     }
 

@@ -1,5 +1,5 @@
-//! Simulated processes. They recover from a disk, take turns as the production driver does, and can crash
-//! between any two effects.
+//! Simulated processes. They recover from a disk, take turns (event-loop iterations) as the production driver
+//! does, and can crash between any two effects.
 
 use quorra_core::identity::MemberId;
 use quorra_core::replica::{Effects, Input, Message};

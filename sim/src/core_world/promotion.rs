@@ -1,7 +1,8 @@
-//! A scene: `--auto-promote` gives a learner its vote once it has kept up for ten election timeouts.
+//! A scripted scenario: `--auto-promote` gives a learner its vote once it has kept up for ten election
+//! timeouts.
 //!
-//! All members of this world have the flag. It acts only on a learner that has published its name,
-//! which none does outside this scene.
+//! All simulated members have the flag. It promotes only learners that have a name in the member list, and
+//! only this scenario gives a learner one.
 
 use quorra_core::store::membership::{Change, Member as Identity};
 
@@ -13,7 +14,7 @@ use crate::disk::Crash;
 use crate::world::World;
 
 impl CoreWorld {
-    /// Adds the member in a free seat as a learner, which starts late and may stop once.
+    /// Adds a learner on the unused machine `seat`. The learner starts late, and may crash once.
     pub(super) fn promote_automatically(&mut self, seat: usize) -> Verdict {
         let Some(leader) = self.leader() else { return Ok(()) };
         let identity = self.members[seat].identity.clone();
@@ -44,7 +45,8 @@ impl CoreWorld {
         Rule::Completes.require(is_promoted(self), || format!("m{seat} keeps up, and gets no vote"))
     }
 
-    /// None unless a leader lists the member.
+    /// Whether the leader lists this member as a learner. `None` if there is no leader, or the member is not
+    /// listed.
     fn is_learner(&self, seat: usize) -> Option<bool> {
         let members = &self.members[self.leader()?].replica()?.membership().members;
         members.get(&self.members[seat].id()).map(|it| it.is_learner)

@@ -1,4 +1,5 @@
-//! Scenes for the decisions that depend on who else can form a quorum. Each must refuse exactly what is unsafe.
+//! Scripted scenarios for self-repair and member removal, which are safe only if the other voters can form a
+//! quorum. Members must refuse exactly the unsafe cases.
 
 use quorra_core::replica::{Failure, Request};
 use quorra_core::store::membership::{Change, MembershipError};
@@ -12,12 +13,13 @@ use crate::disk::Crash;
 use crate::history::Outcome;
 use crate::world::{Step, World};
 
-/// How long to wait until the strict check counts a peer as connected, in nanoseconds. It requires 5 s, on a
-/// clock that may be slow.
+/// How long to wait until `--strict-reconfig-check` counts a peer as connected, in nanoseconds. It requires 5
+/// s, on a clock that may be slow.
 const CONNECTED: u64 = 6_500_000_000;
 
 impl CoreWorld {
-    /// A copy of a voter's directory is damaged. It may discard its data only if the others are a quorum.
+    /// Starts a damaged copy of a voter's directory in a cluster of one or two voters. It must not begin a
+    /// self-repair, which discards its data, because the other voters are not a quorum.
     pub(super) fn repair_copy(&mut self) -> Verdict {
         let voters = self.settled_seats();
         let seat = self.chance.pick(&voters);

@@ -1,6 +1,8 @@
-//! A scene in which a member restarts after a leader has replaced its newest entry with an older one.
+//! A scripted scenario in which a member restarts after a leader has replaced its newest entry with one of an
+//! older term.
 //!
-//! Its peers remember the entry that it had. It must not conclude that its disk has lost something.
+//! Its peers still remember the replaced entry as its last one, and report that when it reconnects. The
+//! member must not conclude that its disk has lost data.
 
 use quorra_core::raft::{Position, Raft, RoleName};
 use quorra_core::replica::Replica;
@@ -34,7 +36,8 @@ impl CoreWorld {
         let write = self.workload.probe();
         self.witness(old, write);
 
-        // The next leader is cut off after its request for a vote, so only it gets its first entry.
+        // Cut the next leader off right after it has requested a vote. It still wins, but no other member
+        // gets the first entry of its term.
         let has_asked = |world: &Self, from: usize, to: usize| {
             let (from, to) = (world.raft_of(from), world.raft_of(to));
             from.zip(to).is_some_and(|(from, to)| {

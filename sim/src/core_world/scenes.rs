@@ -21,14 +21,15 @@ use crate::world::{Step, World, disks, nemesis};
 
 /// The time within which every member sends a report to every peer, in nanoseconds.
 const REPORTED: u64 = 2_000_000_000;
-/// Four messages of 5 ms, a few syncs of 2 ms and some turns, in nanoseconds.
+/// The time allowed for a request without faults, in nanoseconds: four messages of 5 ms, a few syncs of 2 ms
+/// and some event-loop iterations.
 const PROMPT: u64 = 35_000_000;
-/// The mark on disk is up to date after this time without writes, in nanoseconds.
+/// After this many nanoseconds without writes, the WAL's high-water mark on disk covers the newest record.
 pub(super) const MARKED: u64 = 1_400_000_000;
 
 impl CoreWorld {
-    /// Decides at random whether to run a scene, if the cluster can lose a member. Returns the seats of the
-    /// leader and of a follower.
+    /// Decides at random whether to run a scene, if the cluster can lose a member. Returns the machine
+    /// numbers ("seats") of the leader and of a follower.
     pub(super) fn cast(&mut self, scene: &'static str) -> Option<(usize, usize)> {
         self.cast_often(scene, 300)
     }
@@ -50,8 +51,8 @@ impl CoreWorld {
         self.run_until(|world| world.now >= end)
     }
 
-    /// In a fast world, a write and a linearizable read take a few round trips at every member. They
-    /// do not wait for a heartbeat or a retry.
+    /// With no faults and a fast network and disks, a write and a linearizable read take a few round trips at
+    /// every member. They must not wait for a heartbeat or a retry.
     pub(super) fn answer_promptly(&mut self) -> Verdict {
         let seats = self.settled_seats();
         let seat = self.chance.pick(&seats);
@@ -114,7 +115,8 @@ impl CoreWorld {
         let Some((leader, follower)) = self.cast("one follower does not hear the leader") else {
             return Ok(());
         };
-        // With automatic placement, the leader itself would transfer leadership.
+        // Turn automatic leader placement off, or the leader itself would transfer leadership because of the
+        // cut link.
         let fixed = PlacementPolicy::new(false, 0);
         self.members[leader].process.iter_mut().for_each(|it| it.replica.set_placement(fixed));
         self.pass_timeouts(1)?;
@@ -233,7 +235,7 @@ impl CoreWorld {
         }
         let revision = self.members[leader].replica().map_or(1, |it| it.state().revision());
         let compaction = Request::Write(Body::V3(Write::Compact { revision, physical: true }));
-        // The write after the compaction makes the WAL record that the compaction is committed.
+        // A second write follows, because its WAL record persists a commit index that covers the compaction.
         for request in [compaction, self.workload.v2_probe()] {
             self.operate(leader, request, |operation| Waiting::Witness { operation });
             self.come_to_rest("all was compacted")?;

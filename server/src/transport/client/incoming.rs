@@ -8,7 +8,7 @@ use quorra_net::http1::client::{Connection, Event, Malformed};
 use super::stream::Stream;
 use super::{ClientError, HttpResponse, Limits};
 
-/// The largest body that is taken.
+/// The maximum size of a response body.
 const BODY_BYTES_MAX: usize = 64 << 20;
 
 /// A stream on which a response is due.

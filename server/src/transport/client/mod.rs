@@ -104,7 +104,7 @@ impl Limits {
         Self { head: None, whole: Some(Instant::now() + timeout) }
     }
 
-    /// The earlier of the two.
+    /// The deadline for the response headers: the earlier of `head` and `whole`.
     fn until_head(self) -> Option<Instant> {
         [self.head, self.whole].into_iter().flatten().min()
     }
@@ -215,7 +215,7 @@ impl Client {
         Self { connect_timeout, authorization: None, tls: None, idle: BTreeMap::new() }
     }
 
-    /// Another one with the same settings, and no connection yet.
+    /// A new client with the same settings, and no connection yet.
     #[must_use]
     pub fn unconnected(&self) -> Self {
         let (authorization, tls) = (self.authorization.clone(), self.tls.clone());

@@ -163,8 +163,8 @@ fn dial_error(target: &str, error: io::Error) -> ClientError {
     ClientError::Dial(target.to_string(), error)
 }
 
-/// Connects to a host, trying all of its addresses in turn: each gets its share of the time, or as much as the
-/// system takes if there is no deadline.
+/// Connects to a host, trying its addresses in turn. The time until the deadline is divided evenly among the
+/// untried addresses. Without a deadline, the OS's timeout applies to each.
 pub(crate) fn connect_tcp(
     source: Option<IpAddr>,
     url: &Url,
@@ -189,7 +189,7 @@ pub(crate) fn connect_tcp(
     Err(last)
 }
 
-/// A source of the other IP version cannot reach the address, and is passed over.
+/// Connects to `address` from the local address `source`, which is ignored if its IP version differs.
 fn connect_address(
     source: Option<IpAddr>,
     address: SocketAddr,

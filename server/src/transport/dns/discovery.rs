@@ -18,7 +18,7 @@ use crate::transport::urls::{Scheme, Url};
 /// The label suffix and URL scheme of each lookup.
 const LOOKUPS: [(&str, Scheme); 2] = [("-ssl", Scheme::Https), ("", Scheme::Http)];
 
-/// `--discovery-srv` and what belongs to it.
+/// The flags that select which SRV records are looked up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceRecords {
     /// `--discovery-srv`
@@ -93,7 +93,7 @@ pub fn server_cluster(
     }
 }
 
-/// Gives each target a name.
+/// Assigns a member name to the target of each SRV record.
 struct Naming<'a> {
     name: &'a str,
     /// This member's URLs by all of their addresses.

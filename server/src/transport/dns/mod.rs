@@ -89,14 +89,14 @@ pub struct Resolver {
 }
 
 impl Resolver {
-    /// One that uses the servers and search domains of `/etc/resolv.conf`.
+    /// A resolver that uses the servers and search domains of `/etc/resolv.conf`.
     #[must_use]
     pub fn system() -> Self {
         let (settings, search) = settings::system();
         Self { settings, search }
     }
 
-    /// One that asks these servers, and has no search domains.
+    /// A resolver that queries the servers in `settings`, and has no search domains.
     #[must_use]
     pub fn new(settings: Settings) -> Self {
         Self { settings, search: Search::default() }

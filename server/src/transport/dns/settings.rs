@@ -8,7 +8,7 @@ use domain::resolv::stub::conf::ResolvConf;
 
 use super::DomainName;
 
-/// The bounds of the system's resolver.
+/// The upper limits that the C library's resolver puts on these settings.
 const SERVERS_MAX: usize = 3;
 const TIMEOUT_MAX: Duration = Duration::from_secs(30);
 const ATTEMPTS_MAX: usize = 5;

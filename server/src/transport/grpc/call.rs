@@ -18,7 +18,7 @@ pub struct Call {
     reader: MessageReader,
     messages: VecDeque<Bytes>,
     message_bytes_max: usize,
-    /// Tells the connection that it is in use.
+    /// While a call holds this reference, its connection counts as in use and sends keepalive pings.
     _open: Arc<()>,
 }
 

@@ -45,7 +45,7 @@ pub struct Connection {
     message_bytes_max: usize,
     /// Each open call holds a strong reference, so the keepalive task can tell whether there are any.
     calls: Weak<()>,
-    /// The content of the dialer's TLS files when it was opened.
+    /// The dialer's TLS configuration when this connection was opened, to detect later changes of its files.
     tls: Option<Arc<rustls::ClientConfig>>,
 }
 
@@ -58,8 +58,8 @@ impl Connection {
         Self::open_probing(url, dialer, false).await
     }
 
-    /// With `probes`, the server must also answer a ping: the kernel accepts connections for a
-    /// process that hangs.
+    /// Like `open`. With `probes`, the server must also answer an HTTP/2 ping, because the kernel accepts
+    /// connections even for a process that hangs.
     pub(super) async fn open_probing(
         url: &Url,
         dialer: &Dialer,
@@ -195,7 +195,7 @@ impl Connection {
     }
 }
 
-/// Keeps the kind, which shows whether TLS has failed.
+/// Converts an HTTP/2 error, keeping its `io::ErrorKind`, by which callers recognize a TLS failure.
 fn io_error(error: h2::Error) -> io::Error {
     io::Error::new(error.get_io().map_or(io::ErrorKind::Other, io::Error::kind), error)
 }

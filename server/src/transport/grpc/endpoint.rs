@@ -28,7 +28,7 @@ impl Endpoint {
         let text = text.trim();
         let (scheme, rest) = text.split_once("://").unwrap_or((default_scheme, text));
         let scheme = &*scheme.to_ascii_lowercase();
-        // `unix:2379` is a host of that name.
+        // `unix:2379` means port 2379 of a host named `unix`, not a socket path.
         let is_socket_path = ["unix:", "unixs:"]
             .iter()
             .any(|it| text.strip_prefix(it).is_some_and(|path| path.parse::<u16>().is_err()));

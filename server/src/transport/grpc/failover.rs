@@ -2,6 +2,9 @@
 //!
 //! As in etcd's client, an unreachable endpoint is skipped, and all are retried until the command times out.
 //! [`policy`] decides which requests may fail over.
+//!
+//! The *pinned* endpoint is the one that is tried first. A *probe* is a linearizable `MemberList`, which is
+//! sent before a write to find an endpoint that reaches a quorum.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -60,7 +63,7 @@ impl CallError {
         matches!(self, Self::Refused(status) if status.message == text)
     }
 
-    /// Whether it only says that this user must not do it.
+    /// Whether the server refused the call with the code `PermissionDenied`.
     pub fn is_permission_denied(&self) -> bool {
         matches!(self, Self::Refused(status) if status.code == Code::PermissionDenied)
     }
@@ -139,7 +142,7 @@ enum Silence {
 #[derive(Default)]
 struct Failures {
     refusals: usize,
-    /// The TLS errors, by endpoint. They say more than a member that is down.
+    /// The TLS errors, by endpoint. They are reported in preference to other connection errors.
     distrust: BTreeMap<usize, String>,
 }
 
@@ -176,7 +179,8 @@ impl Failover {
         Self { endpoints, state: Arc::new(state), ..self.clone() }
     }
 
-    /// From now on a lost connection fails all calls. A new one could lead to another server.
+    /// From now on, calls fail once the connection is lost, because a new connection to the same address
+    /// could reach a different server.
     pub(crate) fn stop_reconnecting(&self) {
         self.state.is_final.store(true, Ordering::Relaxed);
     }
@@ -362,7 +366,7 @@ impl Failover {
         }
     }
 
-    /// If there are several endpoints, pins one that reaches a quorum. Returns whether it has.
+    /// If there are several endpoints, pins one that reaches a quorum. Returns whether one was found.
     pub async fn select(&self) -> bool {
         self.probe().await.unwrap_or(false)
     }
@@ -387,7 +391,8 @@ impl Failover {
                 self.confirm(self.pinned());
                 Ok(true)
             }
-            // The member has a leader, but wants a new token, for example.
+            // A refusal that is no reason to fail over, such as an expired token, still shows that the member
+            // has a leader.
             Err(CallError::Refused(status)) => Ok(!Kind::Read.may_fail_over(&status)),
             Err(CallError::Deadline(_)) => Ok(false),
             Err(distrust) => Err(distrust),

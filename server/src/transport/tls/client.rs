@@ -161,7 +161,7 @@ fn configuration(options: &ClientTlsOptions) -> Result<ClientConfig, String> {
     if options.is_first_hand {
         config.alpn_protocols = vec![FIRST_HAND.to_vec(), b"http/1.1".to_vec()];
     }
-    // A resumed session would not be verified again.
+    // Disabled because a resumed session would skip the verification of the server's certificate.
     config.resumption = Resumption::disabled();
     Ok(config)
 }

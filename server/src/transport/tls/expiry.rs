@@ -1,4 +1,4 @@
-//! Finds which of a member's certificates expires first, for the finding `cert-expiry`.
+//! Finds which of a member's certificates expires first, for the health diagnosis `cert-expiry`.
 //!
 //! A thread reads the files, so the event loop does not wait for the disk, and a renewal is noticed even if
 //! no handshake reloads it.

@@ -27,14 +27,15 @@ pub fn accepts_chain(chain: &[Vec<u8>], now: i64) -> bool {
     verified.inspect_err(|error| assert!(reason(error).len() <= REASON_BYTES_MAX)).is_ok()
 }
 
-/// What rustls gets of the bytes that a client sends in these pieces.
+/// The bytes that reach rustls, after an invalid server name is hidden, if a client sends these pieces.
 #[must_use]
 pub fn passed_records(pieces: &[&[u8]]) -> Vec<u8> {
     let mut records = HelloRecords::default();
     pieces.iter().flat_map(|piece| records.pass(piece)).collect()
 }
 
-/// What the transcript hash gets of the handshake messages that rustls saw.
+/// The bytes that the TLS transcript hash receives for these handshake messages: a server name that was
+/// hidden from rustls is restored.
 #[must_use]
 pub fn hashed_messages(messages: &[u8]) -> Vec<u8> {
     server_name::as_sent(messages).into_owned()

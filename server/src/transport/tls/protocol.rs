@@ -129,7 +129,7 @@ impl Protocol {
         }
     }
 
-    /// A warning if `suites`, from which this was made, names some that are not offered.
+    /// A warning if `suites`, the list that was given to `new`, names cipher suites that are never offered.
     pub(crate) fn skipped_suites_warning(&self, suites: &[String]) -> Option<String> {
         let skipped: Vec<_> =
             suites.iter().map(String::as_str).filter(|it| is_skipped(it)).collect();

@@ -11,7 +11,8 @@ const LAST_SECOND_OF_9999: u64 = 253_402_300_799;
 /// The longest reason for a refusal. Reasons quote names that the other side chose.
 pub(crate) const REASON_BYTES_MAX: usize = 1 << 10;
 
-/// Replaces the middle of a longer text with "...". Its end often says what to do.
+/// Shortens `text` to `bytes_max` by replacing its middle with "...". The end is kept because it often tells
+/// the operator what to do.
 pub(crate) fn shortened(text: &str, bytes_max: usize) -> String {
     if text.len() <= bytes_max {
         return text.to_string();

@@ -19,7 +19,7 @@ use crate::util::reloading::Reloading;
 #[derive(Debug)]
 pub struct ServerTls {
     config: Reloading<ServerConfig>,
-    /// Whether the identity in a client certificate is passed to the host for authentication.
+    /// Whether the identity in a client certificate is passed to the API layer, to authenticate a user.
     names_users: bool,
     /// Whether the source address must match the certificate's DNS names or IP addresses, if it has any.
     checks_address: bool,
@@ -53,12 +53,12 @@ impl ServerTls {
         })
     }
 
-    /// The filter of a connection that was just accepted.
+    /// Starts TLS for a connection that was just accepted. The `Filter` encrypts and decrypts its bytes.
     pub(crate) fn begin(&self) -> Result<Filter, rustls::Error> {
         ServerConnection::new(self.config.current()).map(Filter::new)
     }
 
-    /// The TLS state and client identity to report to the host after the handshake.
+    /// The TLS state and client identity to report to the API layer after the handshake.
     pub(crate) fn security(&self, filter: &Filter) -> Security {
         let certificate = filter.certificate().filter(|_| self.names_users);
         Security::Tls(certificate.map(|found| Identity {
@@ -105,7 +105,7 @@ fn configuration(
         }
         Listener::Peer | Listener::Metrics => vec![b"http/1.1".to_vec()],
     };
-    // A resumed session would not be verified again.
+    // Disables resumption, because a resumed session would skip the verification of the client's certificate.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(config)

@@ -120,7 +120,8 @@ pub(super) fn adapt(chosen: &CryptoProvider) -> Arc<CryptoProvider> {
     Arc::new(CryptoProvider { cipher_suites: suites.copied().collect(), ..chosen.clone() })
 }
 
-/// rustls needs static suites. This runs once for each.
+/// A copy of `suite` that hashes the handshake as the client sent it. The copy is leaked because rustls needs
+/// static suites, which happens only once per suite.
 fn hashing_as_sent(suite: SupportedCipherSuite) -> SupportedCipherSuite {
     let common = |common: &CipherSuiteCommon| CipherSuiteCommon {
         hash_provider: Box::leak(Box::new(AsSent(common.hash_provider))),

@@ -33,7 +33,7 @@ const OF_READS: &[&str] = &["canceled", "ok", "failed", "denied", "throttled"];
 const OF_WRITES: &[&str] = &["unknown", "ok", "failed", "denied"];
 const ALL: &[&str] = &["canceled", "unknown", "ok", "failed", "denied", "throttled"];
 
-/// A record, before it is known whether the member's level includes it.
+/// An expected record. It is required only if the member's audit level includes `level`.
 struct Draft {
     level: AuditLevel,
     clients: Vec<[Value; 3]>,
@@ -118,7 +118,8 @@ impl Audit {
             }
             return self.require((token, call.peer), method, times, draft);
         }
-        // A watch stream has a record of its own only if it responds before its first watch.
+        // Each watch gets its own record. The watch stream itself gets one only if its response begins before
+        // its first watch, so only a keep-alive stream's record is required.
         let is_required = matches!(call.request, Request::KeepAlive) && self.level >= Some(level);
         let content =
             Content::Outcome(if self.level >= Some(level) { OF_READS } else { &["denied"] });
@@ -126,8 +127,8 @@ impl Audit {
         self.add(call.peer, method, Expected { call: token, times, is_required, content });
     }
 
-    /// A keep-alive stream ends with these renewals in flight. Each that is denied may have a record of
-    /// its own, and the one that ends the stream must.
+    /// Expects the records of a keep-alive stream that ends with these renewals in flight. Each denied
+    /// renewal may have a record. If a denial has ended the stream, its record is required.
     pub(in crate::api_workload) fn on_last_renewals(
         &mut self,
         token: Token,
@@ -140,14 +141,15 @@ impl Audit {
         };
         let is_denied = call.response.error().is_some_and(|(_, text)| is_denial(&text));
         let expected = self.expected.entry((call.peer.address(), method)).or_default();
-        // If it was denied before the response began, that is the stream's first record.
+        // If a renewal was denied before the response began, the record of the denial replaces the one for
+        // the start of the stream.
         let sent = renewals.front().map_or(now, |(_, sent)| sent.time);
         for head in expected.iter_mut().filter(|it| it.call == token && *it.times.end() >= sent) {
             head.is_required &= !is_denied;
         }
         expected.extend((0..renewals.len()).map(|position| {
             let is_required = is_denied && position == 0;
-            // The member may read a cancellation late.
+            // The member may notice only later that the client has canceled the stream.
             let times = call.sent.time..=if is_required { now } else { now + SECOND };
             Expected { call: token, times, is_required, content: Content::Outcome(&["denied"]) }
         }));
@@ -196,7 +198,7 @@ impl Audit {
             (None, None) => OF_READS,
         };
         for _ in 0..watches + usize::from(!has_begun) {
-            // The member may read the cancellation late.
+            // The member may notice only later that the client has canceled the call.
             let times = call.sent.time..=ledger.now + SECOND;
             let is_required = is_included && call.entry.is_some();
             let expected =
@@ -206,7 +208,8 @@ impl Audit {
     }
 }
 
-/// The method in a call's record, and the level that includes it unless it is denied.
+/// The method in a call's record, and the lowest audit level that records the call. A denied call is recorded
+/// at every level.
 fn method(request: &Request) -> Option<(String, AuditLevel)> {
     use AuditLevel::{Admin, All, Writes};
     Some(match request {
@@ -298,7 +301,7 @@ fn of_v2(request: &v2::Request, call: &Call, ledger: &Ledger) -> Result<Draft, V
     if is_ok {
         draft.revisions = index..=index;
     }
-    // `recursive` means nothing for a file.
+    // `recursive` has no effect on a key that is not a directory, so the record may omit it.
     if is_ok && request.method == "GET" && parse(&call.response.body)?["node"]["dir"].is_null() {
         fields["ranges"][0].as_object_mut().map(|range| range.remove("recursive"));
         draft.fields.push(fields);
@@ -322,7 +325,7 @@ fn of_v3(
         fields: Vec::new(),
     };
     put_target(&mut fields, request);
-    // A stream's record is written when its response begins.
+    // A stream's record is written when its response begins, so it cannot show a later error.
     let error = response.error().filter(|_| response.fails_at_once);
     if let Some((code, text)) = &error {
         fields["outcome"] = match text.as_str() {
@@ -396,7 +399,7 @@ fn put_result(
     Ok(revision)
 }
 
-/// Whether each of [`Operation::all`] has run.
+/// For each operation that [`Operation::all`] lists for `op`, whether it was executed.
 fn executed(op: &Op, result: &ResponseOpKind) -> Vec<bool> {
     let (Op::Txn(txn), ResponseOpKind::Txn(result)) = (op, result) else { return vec![true] };
     let mut all = vec![true; txn.compare.len()];

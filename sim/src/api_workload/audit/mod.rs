@@ -30,7 +30,7 @@ pub(super) struct Audit {
     /// None if the member has no audit log.
     pub(super) level: Option<AuditLevel>,
     queue: Queue,
-    /// By address and method.
+    /// The expected records, by client address and method.
     expected: BTreeMap<(String, String), Vec<Expected>>,
 }
 
@@ -48,7 +48,7 @@ enum Content {
         /// The values of [`CLIENT`] that it may have.
         clients: Vec<[Value; 3]>,
         revisions: RangeInclusive<i64>,
-        /// All other fields, as JSON. There is a second text where the member has a choice.
+        /// All other fields, as JSON. If several texts are listed, the record may equal any of them.
         fields: Vec<String>,
     },
     /// Only the outcome is checked, for example because the client has not seen the response.
@@ -63,8 +63,8 @@ struct Record {
     fields: String,
 }
 
-/// An audit queue that periodically reports that it is full. It keeps the refused records too, so that
-/// all can be compared. `check::audit` counts the gaps.
+/// An audit queue that periodically reports that it is full. It keeps the refused records too, so that all
+/// can be compared. `check::audit` checks the `gap` records that report such drops.
 #[derive(Clone, Default)]
 struct Queue(Rc<RefCell<Offered>>);
 

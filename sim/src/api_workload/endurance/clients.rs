@@ -1,4 +1,5 @@
-//! The clients of a trial. They collect responses, and accept that a call or a connection is ended.
+//! The clients of the endurance tests. They collect responses, and tolerate that the member resets a call or
+//! closes a connection.
 
 use std::collections::BTreeMap;
 
@@ -50,7 +51,7 @@ pub(super) struct Clients<'a> {
 }
 
 impl<'a> Clients<'a> {
-    /// Replaces all connections with one for [`Self::require_success`].
+    /// Closes all connections, and opens connection 0, which [`Self::require_success`] uses.
     pub(super) fn new(server: &'a mut Server) -> Self {
         server.disconnect_all();
         server.connect(Talk::http2(Habits::plain()), None);

@@ -1,7 +1,7 @@
-//! Trials in which clients or the member wait for a long time, or again and again.
+//! Endurance tests ("trials"), in which clients or the member have to wait for a long time, or repeatedly.
 //!
-//! A trial runs after the last comparison with the models, because those expect every call to be
-//! served promptly. It checks the limits of `docs/reference/limits.md` from both sides.
+//! A trial runs after the last comparison with the models, because those expect every call to be served
+//! promptly. It checks the behavior both below and above the limits in `docs/reference/limits.md`.
 
 mod clients;
 mod stalls;
@@ -29,7 +29,7 @@ impl Trial {
         [Self::Stalls, Self::Timeouts, Self::Uploads].get(chance.index(9)).copied()
     }
 
-    /// The member must have no authentication, alarms or client limits.
+    /// Runs the trial. The member must have no authentication, alarms or client limits.
     pub(super) fn run(self, server: &mut Server, actors: &mut Actors) -> Verdict {
         server.fleet.set_disturbed(Cause::Overload, 0, true);
         let (clients, chance) = (&mut Clients::new(server), &mut actors.chance);

@@ -1,4 +1,5 @@
-//! Clients stop in the middle of a response or a request, for a time on either side of each limit.
+//! Clients stall in the middle of a response or a request, for a little less or more than each of the
+//! member's time limits.
 //!
 //! Within its limit, such a client loses nothing. Beyond it, the member ends the call. Other clients
 //! are served meanwhile, and a compaction waits no longer than the limit of a snapshot download.
@@ -21,7 +22,8 @@ use crate::restore::restore;
 const DOWNLOAD_LIMIT: u64 = 10 * SECOND;
 /// How long an HTTP/1 client may pause within a request.
 const SEND_LIMIT: u64 = 30 * SECOND;
-/// How long a client may read nothing. Single streams are checked only every 15 seconds.
+/// How long a client may read nothing. The member looks for stalled HTTP/2 streams only every 15 seconds, so
+/// it may end those later.
 const READ_LIMIT: u64 = 60 * SECOND;
 /// The lengths of a stall, in seconds.
 const STALLS: [u64; 6] = [8, 14, 28, 33, 58, 78];
@@ -121,7 +123,7 @@ impl StalledClient {
             Manner::Socket => clients.server.connections[connection].stalled_until = u64::MAX,
             Manner::Window => {}
             Manner::Request => {
-                // The first two bytes distinguish the request from the preface of HTTP/2.
+                // Send at least two bytes, which the member needs to tell HTTP/1 from the HTTP/2 preface.
                 let output = clients.talk(connection).output();
                 unsent = output.split_off(2 + chance.index(output.len() - 2));
             }
@@ -145,7 +147,8 @@ impl StalledClient {
             (_, Manner::Request) if stall > SEND_LIMIT => {
                 (Rule::Bounded, call.response.status == 408)
             }
-            // A stream is produced only as it is read, so a closed window leaves little pending.
+            // A closed window ends only a unary range. A streamed response is produced as it is read, so it
+            // leaves little data pending, and the member lets it wait.
             (_, Manner::Socket) | (Subject::Range, _) if stall > READ_LIMIT => {
                 (Rule::Bounded, call.progress == Progress::Dropped)
             }

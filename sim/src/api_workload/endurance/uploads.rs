@@ -19,12 +19,13 @@ use crate::http::talk::Token;
 
 const MEMORY_LIMIT: u64 = 1 << 30;
 const ROUNDS: usize = 7;
-/// Around the first window of a stream, which is also a connection's buffer at the memory limit.
+/// Request sizes below and above the initial flow-control window of an HTTP/2 stream. At its memory limit, a
+/// member buffers only that much per connection.
 const LENGTHS: [usize; 4] = [40_000, 70_000, 70_000, 140_000];
 /// No message has a field with this number, so a member skips it.
 const UNKNOWN_FIELD: u32 = 1_000;
 
-/// One connection.
+/// A client that sends large requests on one connection.
 struct Uploader {
     connection: usize,
     /// Its keep-alive stream, unless it speaks HTTP/1.

@@ -1,4 +1,4 @@
-//! A scene with one lock or election, in which contenders also enter twice, or without a lease.
+//! A scripted scenario with one lock or election. Contenders may also enter twice, or without a lease.
 //!
 //! It takes one step at a time. After each, the keys and the calls that still wait must be the expected ones.
 
@@ -24,7 +24,7 @@ struct Contender {
     token: Token,
     is_campaign: bool,
     has_own_lease: bool,
-    /// Its key, as it was when the call had put or found it.
+    /// The contender's key in the queue, as it was right after the call had written or found it.
     entered: KeyValue,
 }
 

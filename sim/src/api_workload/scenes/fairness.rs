@@ -1,4 +1,4 @@
-//! Scenes in which some calls are stuck, and others must not wait for them.
+//! Scripted scenarios in which some calls are stuck, and others must not wait for them.
 
 use quorra_net::proto::{self, RangeRequest, RequestOpKind as Op};
 
@@ -30,7 +30,7 @@ enum Class {
 impl Session<'_> {
     /// Changes v2 keys while a list of all of them waits for its reader.
     pub(super) fn list_slowly(&mut self) -> Verdict {
-        // These sort first, and fill the connection's buffer.
+        // These large values come first in the list, and fill the connection's buffer, so the list pauses.
         for letter in ["a", "b", "c", "d"] {
             self.send_v2(v2::Request::new("POST", "/0", "value", &letter.repeat(40_000)));
         }
@@ -45,7 +45,8 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// A client reads none of its large responses. Its small calls are answered, unless their class is full.
+    /// A client reads none of its large responses. Its small calls must still be answered, except those of a
+    /// class that has reached `LARGE_RESPONSES_MAX`.
     pub(super) fn leave_unread(&mut self) -> Verdict {
         for key in ["u1", "u2"] {
             self.send_v3_as(Client::default(), write(put(key, 33_000)));
@@ -67,7 +68,8 @@ impl Session<'_> {
             let list =
                 if class == Class::Transaction { txn([Op::Range(list)]) } else { read(list) };
             unread.extend(self.send_v3_as(client, list));
-            // Requests that arrive together are begun together, even beyond the limit.
+            // The member begins requests that arrive together even beyond the limit, so send the last ones
+            // one at a time.
             if left < 32 || left % 32 == 0 {
                 self.wait(5 * MILLISECOND)?;
             }

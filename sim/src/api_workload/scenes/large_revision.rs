@@ -1,4 +1,5 @@
-//! A scene in which a client is slow to read a revision that the member encodes in slices.
+//! A scripted scenario in which a watcher is slow to read a revision so large that the member encodes its
+//! events over several event-loop iterations.
 
 use quorra_net::proto::{
     RequestOpKind as Op, WatchCancelRequest, WatchCreateRequest, WatchRequest, WatchRequestKind,
@@ -14,11 +15,12 @@ use crate::http::protocol::Talk;
 use crate::http::talk::Token;
 
 impl Session<'_> {
-    /// Requests, writes and compactions arrive while the revision is measured or sent.
+    /// Sends watch requests, writes and compactions while the member computes the size of the large watch
+    /// response, or sends it.
     pub(super) fn send_large_revision(&mut self) -> Verdict {
         self.cancel_watches()?;
         let writer = Client::default();
-        // The member encodes up to 6 of these at once.
+        // The member encodes up to 6 values of this size in one step, so the larger counts need several.
         for number in 0..self.world.chance.pick(&[6, 7, 12, 30]) {
             self.send_v3_as(writer, write(put(format!("f{number}"), 50_000)));
             self.settle()?;
@@ -51,7 +53,8 @@ impl Session<'_> {
             let pause = self.world.chance.pick(&[0, MILLISECOND / 10, 20 * MILLISECOND]);
             self.wait(pause)?;
         }
-        // After a minute, the member copies the records of a compacted revision out of their blocks.
+        // Sometimes stall for over a minute. The member then copies the unsent records of a compacted
+        // revision, so that they no longer keep the store's memory blocks alive.
         if self.world.chance.per_mille(300) {
             self.wait(63_000 * MILLISECOND)?;
         }

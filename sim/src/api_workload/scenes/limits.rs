@@ -1,4 +1,7 @@
-//! Scenes with per-client limits: which requests they delay, for how long, and which are exempt.
+//! Scripted scenarios with per-client limits: which requests they delay, for how long, and which are exempt.
+//!
+//! A *flood* is a series of requests that exceeds the client's rate. A request's *cost* is the time that it
+//! uses up at that rate: 100 ms at 10 requests per second.
 
 use quorra_net::proto::admin::{LimitDeleteRequest, LimitSetRequest, LimitsResponse};
 use quorra_net::proto::{
@@ -17,8 +20,8 @@ use crate::describe::Time;
 use crate::http::habits::Habits;
 use crate::http::talk::Token;
 
-/// The burst allowance of an idle client, as time at its rate. Rates are chosen so that one request of
-/// a flood costs exactly this much.
+/// The cost that an idle client may incur without being delayed. Rates are chosen so that one request of a
+/// flood costs exactly this much.
 const BURST: u64 = 100 * MILLISECOND;
 /// A request that has waited this long is refused.
 const DELAY_MAX: u64 = 5 * SECOND;
@@ -40,12 +43,12 @@ enum Flood {
 /// A client with a limit.
 struct Limited {
     client: Client,
-    /// Its identity, or `*`.
+    /// The identity that the limit is set for: the client's own, or the default `*`.
     name: String,
 }
 
 impl Session<'_> {
-    /// Limits root if authentication is enabled, and else the first address.
+    /// Sets a limit for root if authentication is enabled, and otherwise for the IP address of connection 0.
     fn set_limit(&mut self, [requests, bytes, watches]: [u64; 3]) -> Result<Limited, Violation> {
         // Wait until the member has forgotten what the client used under an earlier limit.
         self.wait(SECOND)?;
@@ -69,7 +72,8 @@ impl Session<'_> {
 
     pub(super) fn limit_rate(&mut self) -> Verdict {
         use Flood::{ReadBytes, Requests, VisitedKeys, WrittenBytes};
-        // With small slices, the ranges would take longer than the limit delays them.
+        // If the member visits only a few keys per step (`slice_keys`), the ranges would take longer than the
+        // limit delays them.
         let ranges = if self.world.swarm.knobs.slice_keys < 7 { Requests } else { VisitedKeys };
         let flood = self.world.chance.pick(&[Requests, ranges, ranges, WrittenBytes, ReadBytes]);
         let root = self.log_in("root")?;
@@ -107,12 +111,12 @@ impl Session<'_> {
         }
     }
 
-    /// Sends a request that takes [`BURST`] under the flood's limit. No two writes are equal.
+    /// Sends a request that costs [`BURST`] under the flood's limit. `number` makes each write unique.
     fn send_charged(&mut self, flood: Flood, client: Client, number: usize) -> Option<Token> {
         let (key, kind) = (format!("s{number}"), self.world.chance.index(9));
         let v2_put = |value: &str| v2::Request::new("PUT", &format!("/{key}"), "value", value);
         let all = || RangeRequest { keys_only: true, ..range("q", "r") };
-        // Without a user, the other connection from the address shares the limit, and so does v2.
+        // A client without a user is limited by its IP address, so its v2 requests share the limit.
         let is_by_address = client.token.is_none();
         let request = match (flood, kind) {
             (Flood::Requests, 0) if is_by_address => return self.send_v2_on(0, v2_put("a")),
@@ -193,7 +197,8 @@ impl Session<'_> {
         for (before, ((time, call), token)) in (0..).zip(ends) {
             let delay = (before * cost).saturating_sub(BURST);
             let due = start + delay.min(DELAY_MAX);
-            // A response has a few more bytes than its value.
+            // Allow up to 5% more delay, because a response is charged for a few more bytes than its value
+            // has.
             let is_on_time = (due..due + delay.min(SECOND) / 20 + PROMPT).contains(time);
             let is_refused = is_refused_for_load(&call.response);
             Rule::Throttle.require_at(
@@ -221,7 +226,7 @@ impl Session<'_> {
         })
     }
 
-    /// More requests arrive than the limit lets pass in time.
+    /// Sends more requests than the limit lets pass within `DELAY_MAX`. The rest must be refused.
     pub(super) fn overload_limit(&mut self) -> Verdict {
         let limited = self.set_limit([2, 0, 0])?;
         self.world.checker.is_overloaded = true;

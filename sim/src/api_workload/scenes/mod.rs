@@ -1,4 +1,5 @@
-//! Scenes: overloads and sizes that the generator does not reach. A run ends with two at most.
+//! Scenes: scripted scenarios with overloads and sizes that random requests do not reach. At most two are
+//! played, at the end of a run.
 //!
 //! Every response is still compared with the models. A scene adds its own checks of times and counts.
 
@@ -88,7 +89,7 @@ impl<'a> Session<'a> {
         self.run_until(what, |session| tokens.iter().all(|it| session.finished(*it).is_some()))
     }
 
-    /// The same client on a new HTTP/2 connection from the first address.
+    /// The same client on a new HTTP/2 connection, which has the same IP address as connection 0.
     fn connect_again(&mut self, habits: Habits, client: Client) -> Client {
         let connection = self.server.connections.len();
         self.server.connect(Talk::http2(habits), None);

@@ -1,4 +1,4 @@
-//! Scenes in which the member's process is short of memory, or is paused.
+//! Scripted scenarios in which the member's process reaches its memory limit, or is paused.
 
 use quorra_net::host::Input;
 use quorra_net::proto::{LeaseTimeToLiveRequest, RequestOpKind as Op};
@@ -16,7 +16,8 @@ const MEMORY_LIMIT: u64 = 1_000 << 20;
 const PAUSE_MAX: u64 = SECOND;
 
 impl Session<'_> {
-    /// A shortage begins above the limit. It ends 5 % below it, or when the stores have shrunk by 5 %.
+    /// Checks that the member refuses new data above its memory limit. It must accept data again 5% below the
+    /// limit, or when its stores have shrunk by 5%.
     pub(super) fn run_out_of_memory(&mut self) -> Verdict {
         self.world.checker.is_overloaded = true;
         let ballast = "m".repeat(50_000);
@@ -30,7 +31,8 @@ impl Session<'_> {
         self.send_v2(v2::Request::new("DELETE", "/ballast", "dir", "false"));
         self.settle()?;
         if self.server.replica().state().bytes() < full / 100 * 94 {
-            // Freed memory is reused first, so the process may grow by only 1 % more.
+            // The stores have shrunk, so data is accepted above the limit. It should reuse the freed memory,
+            // so refusals resume once the process has grown by another 1%.
             for (per_mille, is_short) in [(1_010, false), (1_020, false), (1_021, true)] {
                 self.use_memory(per_mille, is_short)?;
             }

@@ -1,4 +1,4 @@
-//! Scenes with more watches or leases than the member handles in one go.
+//! Scripted scenarios with more watches or leases than the member handles in one batch.
 
 use bytes::Bytes;
 
@@ -41,7 +41,8 @@ impl Session<'_> {
         let client = self.add_watcher(root)?;
         let stream = self.open_watch_stream(client);
         let count = MANY * self.world.chance.pick(&[1, 1, 2]);
-        // With this many single-key watches, the member tests keys against a filter before the lookup.
+        // Half of the time, all watches are for single keys (width 0). With that many, the member tests each
+        // changed key against a filter before it looks up the watches.
         let widths: &[usize] = self.world.chance.pick(&[&[0], &[0, 0, 1, 3, 40]]);
         let key = |number: usize| Bytes::from(format!("w{number:04}"));
         for _ in 0..count {

@@ -1,4 +1,5 @@
-//! A scene in which `top` measures generated requests, too few for it to sample.
+//! A scripted scenario that checks the load report of `quorractl top`. It sends so few requests that the
+//! member counts all of them instead of sampling, so the counts must be exact.
 
 use std::collections::BTreeMap;
 
@@ -127,7 +128,7 @@ impl Session<'_> {
                     Some(_) => &mut row.writes,
                     None => &mut row.reads,
                 } += 1;
-                // A response counts once, for the first key that was read.
+                // The response's bytes are attributed only to the first key that the call reads.
                 let (least, most) = match operation.written {
                     Some(length) => [(operation.key.len() + length) as u64; 2].into(),
                     None if std::mem::replace(&mut has_read, true) => (0, 0),
@@ -135,7 +136,8 @@ impl Session<'_> {
                 };
                 row.bytes = (row.bytes.0 + least, row.bytes.1 + most);
             }
-            // A limit charges both branches of a transaction, and a long v2 list as it is sent.
+            // A client's row has the bytes that a client limit would charge. Those include the writes in both
+            // branches of a transaction, and a long v2 list as it is sent.
             if top.by == "client" && written.is_some() {
                 let row = rows.entry(name(call, b"")).or_default();
                 let rest = written.unwrap_or(0) - bytes_written(&counted);
@@ -183,8 +185,8 @@ impl Session<'_> {
     }
 }
 
-/// The operations of a call that `top` counts, and the bytes that all of them write. No bytes if the
-/// call is not counted at all.
+/// The operations of a call that `top` counts, and the bytes written by all its operations, counted or not.
+/// The bytes are `None` if `top` ignores the call.
 fn counted(call: &Call) -> (Vec<Operation>, Option<u64>) {
     let all = match &call.request {
         Request::V3(request @ v3::Request::Op(_)) if request.validate().is_ok() => {
@@ -198,7 +200,8 @@ fn counted(call: &Call) -> (Vec<Operation>, Option<u64>) {
         }
         _ => return (Vec::new(), None),
     };
-    // The branch that a transaction takes is not known yet, so the first one with operations counts.
+    // `top` counts a transaction before it runs. So it takes the success branch, or if that is empty the
+    // failure branch, or else the compares.
     let list =
         |it: &Operation| (it.name == "compare", it.branch == Some(false) && it.name != "compare");
     let (first, written) = (all.iter().map(list).min(), bytes_written(&all));
@@ -235,7 +238,7 @@ fn compare(received: &TopResponse, expected: &BTreeMap<Bytes, Row>, seconds: f64
     one_of(&names, [expected.keys().collect()])?;
     for load in &received.rows {
         let row = expected[&load.name];
-        // The measurement may take a turn longer.
+        // Allow 0.1%, because the measurement may last one event-loop iteration longer than `seconds`.
         let bytes = row.bytes.0 as f64 * 0.999..=row.bytes.1 as f64 * 1.001;
         let is_right = [load.writes, load.reads, load.denied, load.error].map(count)
             == [row.writes, row.reads, row.denied, 0]

@@ -1,5 +1,5 @@
-//! A scene with v2 authentication, in which only v2's root may change v3 auth and client limits, or get
-//! the v2 keys in a snapshot.
+//! A scripted scenario with v2 authentication, in which only v2's root may change v3 auth and client limits,
+//! or get the v2 keys in a snapshot.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

@@ -1,4 +1,7 @@
-//! Scenes with more keys, revisions or bytes than one index page, history chunk or message holds.
+//! Scripted scenarios with more keys, revisions or bytes than one index page, history chunk or message holds.
+//!
+//! The member does long work in *slices* of at most `slice_keys` keys, and limits the work of each *turn*
+//! (event-loop iteration).
 
 use quorra_core::replica::AutoCompaction;
 use quorra_net::proto::{
@@ -14,7 +17,7 @@ use crate::api_workload::{MILLISECOND, v2, v3};
 use crate::check::{Rule, Verdict};
 use crate::http::talk::Token;
 
-/// More than the 2,048 keys that a comparison may skip at once.
+/// More than the 2,048 keys that a transaction's compare over a range may skip in one step.
 const KEYS: usize = 2_200;
 /// The number of revisions in one chunk of the member's history.
 const CHUNK_REVISIONS: i64 = 4_096;
@@ -59,7 +62,8 @@ impl Session<'_> {
         self.share_long_reads()?;
         let keys = std::mem::replace(&mut self.world.generator.keys, KEYS as u64);
         for round in 0..5 {
-            // The survivors of a compaction are moved out of sparse blocks.
+            // Delete and compact most keys, so that the member moves the rest out of nearly empty memory
+            // blocks.
             if round == 2 {
                 self.send_v3_as(client, delete("k1", "k7"));
                 self.settle()?;
@@ -130,7 +134,7 @@ impl Session<'_> {
     fn share_long_reads(&mut self) -> Verdict {
         let none = |key, end| read(RangeRequest { min_mod_revision: i64::MAX, ..range(key, end) });
         let (flooder, other) = (Client::default(), Client { connection: 1, ..Client::default() });
-        // These fit one slice each, and together exceed a turn's budget.
+        // Each of these reads fits in one slice, but together they exceed the work allowed in one turn.
         (0..12).for_each(|_| _ = self.send_v3_as(flooder, none("k2", "k5")));
         self.settle()?;
         let mut flood =
@@ -177,7 +181,8 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// A revision is too large for one watch response, and a v2 change for one turn's events.
+    /// Makes a v3 revision that is too large for one watch response, and v2 changes whose events are too
+    /// large to send to all watchers in one turn.
     pub(super) fn send_large_events(&mut self) -> Verdict {
         self.cancel_watches()?;
         let client = Client::default();
@@ -210,7 +215,7 @@ impl Session<'_> {
         self.settle()?;
         self.send_v2(v2::Request::new("GET", "/large", "sorted", "true"));
         self.settle()?;
-        // Each watcher gets this event twice, so a turn may end between the two.
+        // As in etcd, a v2 watcher gets the deletion of its own key twice. A turn may end between the two.
         self.send_v2(v2::Request::new("DELETE", "/large", "dir", "false"));
         self.probe()?;
         self.world.checker.check_idle()?;

@@ -1,7 +1,8 @@
-//! Preconditions that are judged at the step that relies on them.
+//! Checks the preconditions of reads, lease renewals and elections at the moment when a member relies on
+//! them.
 //!
 //! A broken precondition seldom has a result that a client can see. These checks follow all inputs and
-//! effects of one process, so they notice every occurrence.
+//! effects of each turn (event-loop iteration) of one process, so they notice every occurrence.
 
 mod elections;
 mod reads;

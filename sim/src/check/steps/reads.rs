@@ -3,7 +3,7 @@
 //! A leader may respond once a quorum of voters has acknowledged a heartbeat that it sent after the request
 //! had arrived. A follower that forwards a read counts towards the quorum for that read. A follower may
 //! respond once the leader has confirmed a request that was sent after the read had arrived. Time is counted
-//! in turns of the process.
+//! in turns (event-loop iterations) of the process.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,8 @@ enum Forwarded {
 #[derive(Debug)]
 struct Call {
     turn: u64,
-    /// The last entry that any member had applied. None for a lease request, which need not wait for it.
+    /// The last entry that any member had applied when the request arrived, which a read must see. `None` for
+    /// a lease request, which need not.
     newest: Option<Index>,
 }
 
@@ -42,9 +43,11 @@ pub(super) struct Reads {
     acknowledged: BTreeMap<MemberId, (Term, u64)>,
     /// All requests up to this turn are confirmed.
     confirmed: u64,
-    /// The peers whose reads have arrived in this turn, and that were a quorum with this leader then.
+    /// The peers that have forwarded a read in this turn, and each form a quorum with this leader alone.
+    /// Their reads need no heartbeat.
     sufficient: Vec<MemberId>,
-    /// A leader's lease response has arrived in this turn. It was checked at that leader.
+    /// The leader's response to a forwarded lease request has arrived in this turn. This member only relays
+    /// it, so it is checked at the leader instead.
     has_lease_response: bool,
 }
 
@@ -65,7 +68,7 @@ impl Reads {
                 self.forwarded.entry(Forwarded::Lease(*from, *number)).or_insert(self.turn);
             }
             Input::Peer(_, Message::LeaseAnswer { .. }) => self.has_lease_response = true,
-            // The flush may apply another configuration.
+            // The flush may apply a membership change, so count with the current voters first.
             Input::Flush => self.count_confirmations(replica),
             _ => {}
         }
@@ -164,7 +167,8 @@ impl Reads {
             format!("{id} serves a request that no quorum has confirmed since it arrived")
         })?;
         let Some(newest) = call.newest else { return Ok(()) };
-        // Reads can be served beside an entry that is applied in slices.
+        // A large entry is applied over several turns, and reads can be served meanwhile, so count it as
+        // applied.
         let applied = replica.status().applied_index.0 + u64::from(replica.state().is_blocked());
         Rule::Linearizable.require(applied >= newest.0, || {
             format!("{id} serves a read at entry {applied}, which arrived after entry {newest}")

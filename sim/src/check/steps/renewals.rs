@@ -31,9 +31,10 @@ pub(super) struct Renewals {
     arrived: BTreeMap<Caller, Instant>,
     /// The expiry time that keep-alives have promised, by term and by the index of the lease's grant.
     promised: BTreeMap<(Term, Index), Instant>,
-    /// The end of the log after the last turn.
+    /// The last log index after the previous turn (event-loop iteration).
     last: Index,
-    /// A leader's lease response has arrived in this turn. It was checked at that leader.
+    /// The leader's response to a forwarded lease request has arrived in this turn. This member only relays
+    /// it, so it is checked at the leader instead.
     is_relaying: bool,
 }
 
@@ -44,7 +45,7 @@ fn commands_after(replica: &Replica, index: Index) -> impl Iterator<Item = Body>
     entries.filter_map(|it| Some(Command::decode(it.payload.clone()).ok()?.body))
 }
 
-/// The leases whose time a command limits, each with the entry of its grant and the seconds that it keeps.
+/// The leases that a command expires or checkpoints: the ID, the index of the grant, and the seconds left.
 fn limited_by(body: Body) -> Vec<(LeaseId, Index, u64)> {
     match body {
         Body::LeaseRevoke { lease, expired: Some(granted) } => vec![(lease, granted, 0)],
@@ -111,7 +112,7 @@ impl Renewals {
     fn on_response(&mut self, replica: &Replica, caller: Caller, time: LeaseTime) -> Verdict {
         let Some(lease) = replica.state().v3().lease(time.lease) else { return Ok(()) };
         let Some(arrived) = self.arrived.get(&caller) else {
-            // The remaining time is rounded down.
+            // This is not a keep-alive, so only check the reported remaining time, which is rounded down.
             let at_most = time.remaining.max(0).unsigned_abs() + 1;
             return self.check_left(replica, time.lease, lease.granted_at, at_most);
         };

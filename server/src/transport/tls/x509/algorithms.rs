@@ -81,7 +81,7 @@ impl KeyKind {
         }
     }
 
-    /// Completes a sentence whose subject has the key that `description` describes.
+    /// The end of an error message about an unsupported key. The caller puts the key's owner in front of it.
     pub(crate) fn advice(description: &str) -> String {
         format!(
             "has {description}, which is not supported; use an RSA key of 2048 to 8192 bits, \

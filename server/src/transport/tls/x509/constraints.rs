@@ -82,7 +82,8 @@ impl Constraints {
     }
 }
 
-/// A CA with any constraint may not issue a name that could not be compared with one.
+/// Whether a name has a form that can be compared with constraints. If not, a CA with any constraint may not
+/// issue it.
 fn is_comparable(name: &Name) -> bool {
     match name {
         Name::Dns(name) => is_domain(name),

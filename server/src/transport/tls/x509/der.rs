@@ -10,7 +10,7 @@ pub(super) const UTC_TIME: u8 = 0x17;
 pub(super) const GENERALIZED_TIME: u8 = 0x18;
 pub(super) const SEQUENCE: u8 = 0x30;
 pub(super) const SET: u8 = 0x31;
-/// Context-specific tags. The tag's number is added.
+/// The bases of context-specific tags: for example, `CONSTRUCTED + 3` is the constructed tag number 3.
 pub(super) const PRIMITIVE: u8 = 0x80;
 pub(super) const CONSTRUCTED: u8 = 0xa0;
 
@@ -46,7 +46,7 @@ impl Der<'_> {
         self.any().filter(|(found, _)| *found == tag).map(|(_, content)| content)
     }
 
-    /// The same, and nothing may follow it.
+    /// Like `take`, but the element must be the last one.
     pub(super) fn last(mut self, tag: u8) -> Option<Self> {
         self.take(tag).filter(|_| self.0.is_empty())
     }
