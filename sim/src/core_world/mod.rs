@@ -260,7 +260,7 @@ impl CoreWorld {
 /// Gives 40% of the runs without membership faults one learner, which stays for the whole run.
 fn add_learner(seed: u64, swarm: &mut Swarm) {
     // Rolled-back and emptied directories are excluded too, because the checks of whether the cluster
-    // tolerates them count only the initial members.
+    // tolerates them assume that it has only its initial members.
     let excluded = [Fault::Membership, Fault::RolledBackDirectory, Fault::EmptiedDirectory];
     if !excluded.into_iter().any(|it| swarm.draws(it)) && Chance::new(!seed).per_mille(400) {
         swarm.spares = 1;
