@@ -28,9 +28,12 @@ impl Section {
             kind::HEADER => Self::Header,
             kind::LEVEL | kind::SWEPT => Self::Format,
             kind::V3_AUTH => Self::Users,
-            kind::AUTHORS | kind::IMPORT | kind::CLIENT_LIMITS | kind::LINEAGE | kind::BACKUP => {
-                Self::Metadata
-            }
+            kind::AUTHORS
+            | kind::IMPORT
+            | kind::CLIENT_LIMITS
+            | kind::LINEAGE
+            | kind::BACKUP
+            | kind::TERM_MARKS => Self::Metadata,
             kind::LEASES => Self::Leases,
             kind::V3 | kind::V3_REST => Self::V3,
             kind::V2 => Self::V2,
@@ -116,4 +119,22 @@ pub(super) fn parts(file: &Bytes) -> Vec<Part> {
         offset = next;
     }
     parts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn damaged_term_marks_cost_no_users_or_keys() {
+        let kinds = [kind::HEADER, kind::TERM_MARKS, kind::V3, kind::TRAILER];
+        let mut chunks = kinds.map(|kind| {
+            [&2_u32.to_le_bytes()[..], &crc32c(&[kind, 0]).to_le_bytes(), &[kind, 0]].concat()
+        });
+        chunks[1][FRONT_BYTES + 1] ^= 1;
+        let found = parts(&chunks.concat().into());
+        assert!(
+            matches!(&found[1], Part::Damage(it) if *it == (Section::Metadata..=Section::Metadata))
+        );
+    }
 }
