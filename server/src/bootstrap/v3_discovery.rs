@@ -141,7 +141,8 @@ impl<'a> Joining<'a> {
                     "the discovery key {key} does not have the form NAME=PEER-URL: {value:?}"
                 );
             }
-            is_member.then(|| (key[prefix.len()..].to_string(), value))
+            let id = key.get(prefix.len()..)?;
+            is_member.then(|| (id.to_string(), value))
         });
         let members: Vec<_> = members.collect();
         let place = members.iter().position(|(id, _)| *id == self.id).unwrap_or(members.len());
