@@ -12,7 +12,8 @@ use quorra::transport::tls::ClientTls;
 use quorra_net::grpc::{Code, Status};
 use quorra_net::json;
 use quorra_net::proto::admin::{
-    LimitDeleteRequest, LimitListRequest, LimitSetRequest, LimitsResponse,
+    ImportRequest, ImportResponse, LimitDeleteRequest, LimitListRequest, LimitSetRequest,
+    LimitsResponse,
 };
 use quorra_net::proto::insight::*;
 use quorra_net::proto::{self, Declared};
@@ -87,6 +88,7 @@ impl Rpc {
                 call!("quorra.Insight/Timeline", TimelineRequest, TimelineResponse)
             }
             "quorra/top" => call!("quorra.Insight/Top", TopRequest, TopResponse),
+            "quorra/import" => call!("quorra.Admin/Import", ImportRequest, ImportResponse),
             "quorra/limit/set" => call!("quorra.Admin/LimitSet", LimitSetRequest, LimitsResponse),
             "quorra/limit/delete" => {
                 call!("quorra.Admin/LimitDelete", LimitDeleteRequest, LimitsResponse)
