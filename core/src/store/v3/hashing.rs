@@ -1,8 +1,7 @@
 //! etcd's `HashKV`, by which members compare their histories, computed in slices.
 //!
 //! It is a checksum over the records that etcd's database file would hold for this history: the revision and
-//! key-value pair of each change. From compacted revisions, only versions that are still readable count
-//! (reference, section 5.8).
+//! key-value pair of each change. From compacted revisions, only versions that are still readable count.
 
 use alloc::vec::Vec;
 use core::fmt;
