@@ -9,13 +9,13 @@
 //!
 //! | module | job |
 //! | --- | --- |
-//! | `clusters` | deploys the clusters on the fleet, and passes its news on |
-//! | `rpc`, `losses` | the connections of tasks, and late or failed requests |
+//! | `clusters` | deploys the clusters on the simulated machines (the `Fleet`), and handles their events |
+//! | `rpc`, `losses` | carry the gRPC calls of simulated tasks, and delay or fail some of them |
 //! | `importer` | runs `quorra_net::procedures::import` as a madsim task on each importing member |
-//! | `clients` | write, read and hold a lock, on both sides |
-//! | `operator` | acts at any step while faults strike |
+//! | `clients` | write, read and hold a lock, on both the source and the copy |
+//! | `operator` | issues commands in any phase of the import, while faults are injected |
 //! | `final_checks` | follows the runbook after the faults, or replaces the source |
-//! | `checker` | the rules |
+//! | `checker` | checks invariants on what the clusters have applied and what clients have received |
 
 mod checker;
 mod clients;
@@ -76,8 +76,8 @@ pub(crate) struct ImportWorld {
     importers: BTreeMap<usize, (Node, Jobs)>,
     /// How many job results of the import drivers have reached their members.
     driver_turns: u64,
-    /// The longest delay of a driver's response. In production the driver has its own thread, so commands
-    /// can be applied between its turns.
+    /// The longest delay before a driver's job result reaches its member. In production the driver has its
+    /// own thread, so the member can apply commands while it waits for a result.
     job_delay_max: u64,
     checker: Checker,
     source: Range<usize>,

@@ -19,7 +19,7 @@ pub(super) struct Standby {
     branch: Option<Branch>,
     failures: u32,
     verdict: Option<Result<(), String>>,
-    /// What the key file held when it was last read.
+    /// The IDs of the encryption keys that were in `--backup-key-file` when it was last read.
     pub(super) keys: KeyRing,
 }
 

@@ -1,8 +1,9 @@
-//! Loads a received snapshot into memory, once it is verified on disk and Raft has taken it.
+//! Loads a received snapshot into memory, once it is verified on disk and Raft has accepted it.
 //!
-//! The old state is freed first, so the member never holds two. In between it has a placeholder with
-//! the snapshot's members, users and revision, and without keys. It votes and appends entries, but does
-//! not apply, campaign or serve: reads and watches wait. After a crash, the start loads the same file.
+//! The old state is freed first, so the member never holds two. Until loading ends, its state is a
+//! placeholder with the snapshot's members, users and revision, but no keys. The member votes and appends
+//! entries, but does not apply, campaign or serve: reads and watches wait. If it crashes, it loads the same
+//! file when it restarts.
 
 use bytes::Bytes;
 

@@ -129,8 +129,8 @@ pub enum Command {
     Step(u64, Step),
     /// Begins an import with this random ID in an unused cluster, which then rejects client writes.
     ///
-    /// An import begun by `Open` adopts the ID, unless the source may be fenced: fences are derived from the
-    /// ID.
+    /// If `Open` has already begun an import, that import gets this ID, but only in `Loading` or `Following`.
+    /// The ID determines which alarm is the fence, so it must not change while the source may be fenced.
     Begin(u64),
     /// A linearizable read waits until the import has caught up: see [`SourceWatch::reads_wanted`].
     WantReads(u64),
@@ -158,7 +158,8 @@ pub enum Step {
     Auth(Bytes),
     /// Keys that were alive at the revision of the base.
     Base(Vec<Pair>),
-    /// Whole revisions, and the newest revision of the source.
+    /// All key changes of the next revisions (a revision is never split between steps), and the newest
+    /// revision that the source is known to have.
     Changes(Vec<Pair>, i64),
     /// The snapshot is copied.
     Loaded,
@@ -207,8 +208,9 @@ impl Command {
 }
 
 impl Progress {
-    /// The member ID of the CORRUPT alarm that fences the source in the current attempt, if the import
-    /// has no random ID. [`Fences`] covers both kinds.
+    /// Identifies the current attempt's fence: a made-up member ID, for which the CORRUPT alarm is raised on
+    /// the source. Valid only for an import without a random ID. [`Fences`] handles imports with and without
+    /// one.
     #[must_use]
     pub fn fence(&self, own_cluster: u64) -> u64 {
         hash::of_pair(own_cluster, self.attempts)

@@ -131,7 +131,8 @@ fn report(source: &mut Source, request: Request<'_>, out: &mut dyn Write) -> Res
     for member in overview["members"].as_array_mut().into_iter().flatten() {
         if silent.iter().any(|(name, _)| member["name"] == *name) {
             member["role"] = "silent".into();
-            // The other members may not have noticed the failure yet, so do not show their lag of zero.
+            // Hide an unreachable member's replication lag if it is zero: the other members may not have
+            // noticed the failure yet.
             let has_no_lag = member["behind"] == 0;
             if let Some(fields) = member.as_object_mut().filter(|_| has_no_lag) {
                 fields.remove("behind");
@@ -159,7 +160,8 @@ fn report(source: &mut Source, request: Request<'_>, out: &mut dyn Write) -> Res
     Ok(silent.is_empty())
 }
 
-/// The last second of each member's charts, or only of the member that responds first.
+/// Fetches the last second of the metric time series (request rates, latencies and so on): from every member
+/// if `has_all_members`, and otherwise from the first that responds.
 fn rates(source: &mut Source, has_all_members: bool) -> Result<Vec<Value>, Failure> {
     let ask = |source: &mut Source| {
         source.call_within("quorra/series", &json!({ "ago": 1 }), ANSWER_TIME)
@@ -171,10 +173,12 @@ fn rates(source: &mut Source, has_all_members: bool) -> Result<Vec<Value>, Failu
     Ok(each.into_iter().flatten().collect())
 }
 
-/// The requests that each limit has delayed and refused so far, by member and identity.
+/// How many requests each client rate limit (`quorractl limit set`) has delayed and refused so far, by member
+/// name and client identity.
 type Throttled = BTreeMap<(String, String), [i64; 2]>;
 
-/// Empty if the limits cannot be listed: that needs a leader, and the rest of the report does not.
+/// Fetches every member's rate limit counters. Returns an empty map instead of an error if that fails:
+/// listing the limits needs a leader, and the rest of the report must work without one.
 fn throttled(source: &Source, survey: &mut Survey) -> Throttled {
     let (method, request) = ("quorra/limit/list", json!({}));
     let has_limits = !survey.overview["leader"].is_null() && {
@@ -277,8 +281,9 @@ fn latency(milliseconds: f64) -> String {
     }
 }
 
-/// The first charts as one line each. Reads and watch events are added up. Of the others, which are
-/// latencies or are replicated, the highest value is shown.
+/// Formats the latest value of the first six metric time series, one per line. Reads and watch events are
+/// summed over the members. The other series are latencies, or count what every member replicates, so they
+/// show the highest value of any member.
 fn totals(overview: &Value, rates: &[Value]) -> String {
     let (members, mut lines) = (list(&overview["members"]), String::new());
     let Some(first) = rates.first() else { return lines };

@@ -92,7 +92,8 @@ impl Directory {
         Ok(names)
     }
 
-    /// Whether the shared settings exist, or have existed.
+    /// Whether `settings.env` exists or once did. A member's `member-list` file shows that it did, because
+    /// that file is written when the shared settings are applied to the member's directory.
     pub(super) fn has_shared_settings(&self) -> bool {
         let is_synced = |name: &String| self.member(name).join("member-list").exists();
         self.join(SETTINGS_FILE).exists() || self.member_names().iter().flatten().any(is_synced)
