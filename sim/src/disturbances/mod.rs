@@ -26,7 +26,7 @@ pub(crate) enum Scope {
     Own,
     /// The member, a recent leader, or enough voters that the rest have no quorum.
     Service,
-    /// The member, or one in its member list.
+    /// The member, one in its member list, or its leader, which may be removed and still handing over.
     Listed,
     /// Any machine, also one of another cluster.
     Any,
@@ -160,6 +160,7 @@ fn is_met<W: World>(
     let listed = Vec::from_iter(
         members.filter_map(|it| Some((address_of(it.peer_urls.first()?)?.0, !it.is_learner))),
     );
+    let leader = member.history.and_then(|it| all.elections.get(&it)?.leader);
     let is_recent = |cause: Cause, until: Option<u64>| {
         let aftermath = cause.aftermath(timeout, W::RECONNECTION).map_or(0, |it| it + need.delay);
         Some(cause) != ignored && until.is_some_and(|until| since <= until + aftermath)
@@ -176,7 +177,7 @@ fn is_met<W: World>(
                     2 * hit >= voters().count().max(1)
                         || listed.iter().any(|(at, _)| has_led(*at) && is_hit(*at))
                 }
-                Scope::Listed => listed.iter().any(|(at, _)| is_hit(*at)),
+                Scope::Listed => listed.iter().map(|(at, _)| *at).chain(leader).any(is_hit),
                 Scope::Any => all.records.keys().any(|at| is_hit(*at)),
             }
     })
