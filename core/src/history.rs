@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::standing::{Conflict, Foundation, Root, Stage, Standing};
 use crate::codec::{DecodeError, Reader, Write};
+use crate::identity::MemberId;
 use crate::peer_key::PeerKey;
 use crate::raft::Index;
 
@@ -33,6 +34,14 @@ impl HistoryId {
     /// The ID of a history that `--force-new-cluster` begins. `seed` is random.
     pub(crate) fn of_forced(key: &PeerKey, parent: Self, seed: u64) -> Self {
         Self::derive(key, &[b"forced history", &parent.0.to_le_bytes(), &seed.to_le_bytes()])
+    }
+
+    /// If this history began with `--force-new-cluster`, all histories that are forced from it, once or
+    /// repeatedly, have this ID among their removed members.
+    #[must_use]
+    pub fn marker(self) -> MemberId {
+        // The top bit keeps it out of the range that `store::fork_marker` reserves.
+        MemberId(self.0 as u64 | (1 << 63))
     }
 
     fn derive(key: &PeerKey, parts: &[&[u8]]) -> Self {

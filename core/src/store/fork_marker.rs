@@ -1,16 +1,20 @@
-//! Records a `--force-new-cluster` in a cluster below format level 3, which lacks the `Fork` command.
+//! Records a `--force-new-cluster` among the removed member IDs.
 //!
 //! Forcing begins a new *history*: a log that diverges from the old cluster's, and so needs an ID of its own.
-//! That ID is derived from the cluster key (the members' shared secret) and the markers described below.
+//! The forced member adds a learner and removes it again, which leaves its ID as a *marker*. Every version of
+//! Quorra replicates removed IDs, so markers need no format level, and survive a downgrade. There are two
+//! kinds:
 //!
-//! The forced member adds a learner with a random ID from a reserved range, and removes it again. The removed
-//! ID is the *marker*. Every version of Quorra replicates removed IDs, so the marker survives a downgrade.
+//! - Below format level 3, which lacks the `Fork` command, a random ID from a reserved range. The history's
+//!   ID is derived from these markers and the cluster key (the members' shared secret).
+//! - At every level, one marker for each ancestor that was itself forced. It proves the descent to members of
+//!   that ancestor, however their membership has changed since.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::membership::{Change, Member, Membership};
-use crate::history::HistoryId;
+use crate::history::{History, HistoryId};
 use crate::identity::MemberId;
 use crate::peer_key::PeerKey;
 
@@ -18,9 +22,21 @@ use crate::peer_key::PeerKey;
 const FIRST: u64 = u64::from_be_bytes(*b"fork\0\0\0\0");
 const RANDOM_BITS: u64 = u32::MAX as u64;
 
-/// The changes that leave a marker in a membership without learners. `seed` is random.
+/// The changes that give a history below level 3 its ID. The membership must have no learners.
+/// `seed` is random.
 pub(crate) fn changes(key: &PeerKey, parent: HistoryId, seed: u64) -> [Change; 2] {
-    let id = MemberId(FIRST | HistoryId::of_forced(key, parent, seed).0 as u64 & RANDOM_BITS);
+    mark(MemberId(FIRST | HistoryId::of_forced(key, parent, seed).0 as u64 & RANDOM_BITS))
+}
+
+/// The changes that mark the forced ancestors of a history that is forced from `parent`. The grandparent
+/// still needs its marker if a version before 0.5.0 has forced `parent`.
+pub(crate) fn of_ancestors(key: &PeerKey, parent: History, membership: &Membership) -> Vec<Change> {
+    let ancestors = [parent.id].into_iter().chain(parent.parent.map(|it| it.id));
+    let markers = ancestors.take_while(|id| *id != HistoryId::of_key(key)).map(HistoryId::marker);
+    markers.filter(|id| !membership.removed.contains(id)).flat_map(mark).collect()
+}
+
+fn mark(id: MemberId) -> [Change; 2] {
     let (name, peer_urls, client_urls) = (String::new(), Vec::new(), Vec::new());
     [Change::Add(Member { id, name, peer_urls, client_urls, is_learner: true }), Change::Remove(id)]
 }

@@ -206,9 +206,8 @@ impl Arbiter {
         let members = membership.members.values().take(MEMBERS_MAX).map(|it| {
             Listed::new(it.id, &it.peer_urls, !it.client_urls.is_empty(), links.is_running(it.id))
         });
-        let heard =
-            self.sightings.values().flat_map(|it| &it.encounter.announcement.evidence.members);
-        let heard = BTreeSet::from_iter(heard.map(|it| it.id));
+        let heard = self.sightings.values().flat_map(|it| it.encounter.announcement.ids());
+        let heard = BTreeSet::from_iter(heard);
         let removed =
             membership.removed.intersection(&heard).chain(membership.removed.difference(&heard));
         let evidence = Evidence {

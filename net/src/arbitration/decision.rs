@@ -64,14 +64,14 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
 
 /// Whether `child` was forced from `parent`, once or repeatedly. Only a forced start keeps the cluster key.
 ///
-/// A history records only its direct parent, and below format level 3 not even that, so ancestry is also
-/// inferred from members. A forced history starts with one member and adds all others itself. So only its
-/// descendants can know two of its members.
+/// A forced `parent` is recognized by its marker among the removed members. Versions before 0.5.0 left none.
+/// Then the recorded parent counts, or knowing two members: a forced history adds all but its first itself.
 fn was_forced_from(child: &Announcement, parent: &Announcement) -> bool {
     let (later, earlier) = (&child.profile, &parent.profile);
     let is_known =
         |it: &&Listed| child.listed(it.id).is_some() || child.evidence.removed.contains(&it.id);
     let is_descendant = !earlier.is_forced()
+        || child.evidence.removed.contains(&earlier.id.marker())
         || later.parent == Some(earlier.id)
         || parent.evidence.members.iter().filter(is_known).count() >= 2;
     later.root() == earlier.root() && later.is_forced() && is_descendant

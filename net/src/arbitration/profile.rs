@@ -232,6 +232,11 @@ impl Announcement {
         self.disputes.iter().find(|it| it.rival.id == rival)
     }
 
+    /// The IDs that the sender looks for among the removed members of another history.
+    pub(super) fn ids(&self) -> impl Iterator<Item = MemberId> {
+        self.evidence.members.iter().map(|it| it.id).chain([self.profile.id.marker()])
+    }
+
     pub(super) fn listed(&self, id: MemberId) -> Option<&Listed> {
         self.evidence.members.iter().find(|it| it.id == id)
     }

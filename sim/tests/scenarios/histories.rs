@@ -185,6 +185,16 @@ fn a_site_that_was_given_up_yields_although_it_has_kept_writing() {
     (1..3).for_each(|at| s.expect_unavailable(at));
 }
 
+/// Forces m0, and restarts it without the flag. A flag that is left on does not force a sole member again.
+fn force_once(s: &mut Scenario, value: &str) {
+    for has_flag in [true, false] {
+        s.set(0, Flag::ForceNewCluster(has_flag));
+        s.restart(0);
+        s.put(0, "key", value);
+        s.wait(seconds(1));
+    }
+}
+
 #[test]
 fn repeated_forced_starts_win_at_every_format_level() {
     for level in [Level::Two, Level::CURRENT] {
@@ -197,10 +207,30 @@ fn repeated_forced_starts_win_at_every_format_level() {
         s.kill(0);
         (0..5).for_each(|_| _ = s.put(1, "key", "lost"));
         (1..3).for_each(|at| s.kill(at));
-        for _ in 0..2 {
-            s.restart(0);
-            s.put(0, "key", "forced");
-        }
+        (0..2).for_each(|_| force_once(&mut s, "forced"));
+        (1..3).for_each(|at| s.restart(at));
+        s.wait(seconds(10));
+        s.expect(0, "key", "forced");
+        (1..3).for_each(|at| s.expect_unavailable(at));
+    }
+}
+
+#[test]
+fn a_forced_history_yields_to_a_descendant_that_knows_only_one_of_its_members() {
+    // After 80 forced starts, an announcement has no room for all markers.
+    for (level, starts) in [(Level::Two, 1), (Level::CURRENT, 2), (Level::CURRENT, 80)] {
+        let mut s = Scenario::new(1);
+        (0..3).for_each(|at| s.set(at, Flag::Version(level)));
+        s.start_all();
+        s.put(0, "key", "first");
+        force_once(&mut s, "lost");
+        // This copy knows neither of the members that join next.
+        let copy = s.copy_directory(0);
+        (1..3).for_each(|at| s.join(at));
+        (1..3).for_each(|at| s.expect(at, "key", "lost"));
+        (1..3).for_each(|at| s.kill(at));
+        s.revert(copy);
+        (0..starts).for_each(|_| force_once(&mut s, "forced"));
         (1..3).for_each(|at| s.restart(at));
         s.wait(seconds(10));
         s.expect(0, "key", "forced");

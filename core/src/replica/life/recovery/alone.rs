@@ -93,8 +93,10 @@ pub(super) fn persist(
 /// key that this member generates as the leader then begins the history.
 fn fork(state: &State, last: Index, seed: u64) -> Vec<Body> {
     let Some((key, parent)) = state.cluster_key().zip(state.history()) else { return Vec::new() };
-    match state.level() >= Level::Three {
+    let ancestors = fork_marker::of_ancestors(key, parent, state.membership());
+    let beginning: Vec<Body> = match state.level() >= Level::Three {
         true => [Body::Fork { id: HistoryId::of_forced(key, parent.id, seed), last }].into(),
         false => fork_marker::changes(key, parent.id, seed).map(Body::Membership).into(),
-    }
+    };
+    ancestors.into_iter().map(Body::Membership).chain(beginning).collect()
 }
