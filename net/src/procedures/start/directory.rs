@@ -25,10 +25,12 @@ pub enum RecordFile {
     Layout,
     /// The number of the last start.
     Incarnation,
+    /// The ID that ties the WAL to this `member/`. It alone is in the WAL directory.
+    WalOwner,
 }
 
 impl RecordFile {
-    /// Its name in `member/`.
+    /// Its file name.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -36,6 +38,7 @@ impl RecordFile {
             Self::Removed => "removed",
             Self::Layout => "layout",
             Self::Incarnation => "incarnation",
+            Self::WalOwner => "owner",
         }
     }
 }

@@ -116,7 +116,10 @@ fn mark_verdict<F: RecordFiles>(files: &mut F) -> Result<(), F::Error> {
     let stored = files.read(RecordFile::History)?.unwrap_or_default();
     match stored.iter().position(|byte| *byte == YIELD_MARKER) {
         Some(at) if only_marks_verdict(&stored[..=at]) => {
-            files.truncate(RecordFile::History, at + 1)
+            files.truncate(RecordFile::History, at + 1)?;
+            // Earlier releases ignore the marker, but refuse a WAL whose `owner` file is empty. This version
+            // writes that file again once it may start.
+            files.truncate(RecordFile::WalOwner, 0)
         }
         _ => Ok(()),
     }

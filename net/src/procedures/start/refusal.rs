@@ -88,8 +88,8 @@ impl<E: fmt::Display> fmt::Display for Refusal<E> {
             Self::DamagedVerdict { path, reason } => write!(
                 f,
                 "this member's history has yielded to another one, but {path} cannot be read: {reason}. \
-                 Move the data directory aside, and replace the member. To serve this history \
-                 instead, stop the other one, and run: rm {path}"
+                 Move the files out of the data directory, and replace the member. To serve this \
+                 history instead, stop the other one, and run: rm {path}"
             ),
             Self::DamagedIncarnation(path) => write!(
                 f,

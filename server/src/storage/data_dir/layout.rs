@@ -18,7 +18,7 @@ use super::error::{DataDirError, at, shell_word};
 use super::paths::{ETCD_GUARD, Paths, has_etcd_segments, has_segments, is_same};
 
 pub(super) const LAYOUT: &str = RecordFile::Layout.name();
-pub(super) const OWNER: &str = "owner";
+pub(super) const OWNER: &str = RecordFile::WalOwner.name();
 
 /// The content of a `layout` file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +55,7 @@ impl Layout {
     pub(super) fn read(directory: &Path) -> Result<Option<Self>, DataDirError> {
         // If `layout` is corrupt and the WAL is in its default place, the WAL's `owner` file supplies the ID.
         let wal = Paths::flat(directory).wal;
-        let id = owner(&wal).filter(|_| has_segments(&wal).unwrap_or(false));
+        let id = owner(&wal).filter(|id| !id.is_empty() && has_segments(&wal).unwrap_or(false));
         Self::read_or(
             directory,
             id.map(|id| Self { id, wal_dir: None, began_with_data: false, has_yielded: false }),
@@ -124,7 +124,11 @@ impl Layout {
         if Self::read_or(&paths.member, None).ok().flatten().as_ref() != Some(&layout) {
             layout.write(&paths.member)?;
         }
-        layout.claim(&paths.wal)
+        // An empty `owner` file does not stop this version, so it can wait until the disk has space.
+        match layout.claim(&paths.wal) {
+            Err(_) if owner(&paths.wal).is_some_and(|it| it.is_empty()) => Ok(()),
+            result => result,
+        }
     }
 }
 
@@ -138,8 +142,15 @@ pub(super) fn owner(directory: &Path) -> Option<String> {
 pub(super) fn check_wal(paths: &Paths, layout: Option<&Layout>) -> Result<(), DataDirError> {
     let (wal, member) = (shell_word(&paths.wal), shell_word(&paths.member));
     let conflict = |text: String| Err(DataDirError::Conflict(text));
+    let has_written = paths.of(quorra_core::disk::File::Mark).exists();
     let is_foreign = has_segments(&paths.wal)?
         && match (layout, owner(&paths.wal)) {
+            // A member that must stop serving on a full disk empties the file, to keep earlier releases out.
+            // That was not this `member/` if it has never written to this WAL directory, as after a restore.
+            (Some(layout), Some(owner)) if owner.is_empty() => {
+                let last_used = layout.wal_dir.clone().unwrap_or_else(|| paths.default_wal());
+                !(has_written && is_same(&last_used, &paths.wal))
+            }
             (Some(layout), Some(owner)) => layout.id != owner,
             _ => paths.has_wal_dir(),
         };
@@ -151,7 +162,6 @@ pub(super) fn check_wal(paths: &Paths, layout: Option<&Layout>) -> Result<(), Da
         ));
     }
     let last_used = layout.and_then(|layout| layout.wal_dir.clone());
-    let has_written = paths.of(quorra_core::disk::File::Mark).exists();
     match last_used {
         _ if paths.has_wal_dir() && has_segments(&paths.default_wal())? => conflict(format!(
             "--wal-dir is {wal}, but the WAL of this member is in {member}/wal. Start without \

@@ -6,7 +6,7 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::{ErrorKind, Write};
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -17,18 +17,25 @@ use quorra_net::arbitration::{Record, RecordStore};
 use quorra_net::procedures::start::{RecordFile, RecordFiles, Refusal, records};
 
 use super::error::{DataDirError, at, shell_word};
+use super::paths::Paths;
 use super::{DataDir, durable};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The record files in one `member/` directory.
-pub(crate) struct MemberFiles(PathBuf);
+/// The record files of one member.
+pub(crate) struct MemberFiles(Paths);
+
+impl MemberFiles {
+    fn directory(&self, file: RecordFile) -> &Path {
+        if file == RecordFile::WalOwner { &self.0.wal } else { &self.0.member }
+    }
+}
 
 impl RecordFiles for MemberFiles {
     type Error = DataDirError;
 
     fn read(&mut self, file: RecordFile) -> Result<Option<Vec<u8>>, DataDirError> {
-        let path = self.0.join(file.name());
+        let path = self.directory(file).join(file.name());
         match fs::read(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             bytes => at(&path, bytes).map(Some),
@@ -36,17 +43,17 @@ impl RecordFiles for MemberFiles {
     }
 
     fn replace(&mut self, file: RecordFile, text: &str) -> Result<(), DataDirError> {
-        let path = self.0.join(file.name());
+        let path = self.directory(file).join(file.name());
         let temporary = path.with_extension("tmp");
         at(
             &path,
             durable::write_synced(&temporary, text).and_then(|()| fs::rename(&temporary, &path)),
         )?;
-        durable::sync_directory(&self.0)
+        durable::sync_directory(self.directory(file))
     }
 
     fn overwrite(&mut self, file: RecordFile, text: &str) -> Result<(), DataDirError> {
-        let path = self.0.join(file.name());
+        let path = self.directory(file).join(file.name());
         let mut opened = at(&path, OpenOptions::new().write(true).open(&path))?;
         at(
             &path,
@@ -55,23 +62,23 @@ impl RecordFiles for MemberFiles {
     }
 
     fn truncate(&mut self, file: RecordFile, length: usize) -> Result<(), DataDirError> {
-        let path = self.0.join(file.name());
+        let path = self.directory(file).join(file.name());
         let opened = at(&path, OpenOptions::new().write(true).open(&path))?;
         at(&path, opened.set_len(length as u64).and_then(|()| crate::system::os::sync_all(&opened)))
     }
 
     fn remove(&mut self, file: RecordFile) -> Result<(), DataDirError> {
-        durable::remove(&self.0.join(file.name()))
+        durable::remove(&self.directory(file).join(file.name()))
     }
 
     fn path(&self, file: RecordFile) -> String {
-        shell_word(&self.0.join(file.name()))
+        shell_word(&self.directory(file).join(file.name()))
     }
 }
 
 impl DataDir {
     pub(crate) fn record_files(&self) -> MemberFiles {
-        MemberFiles(self.paths.member.clone())
+        MemberFiles(self.paths.clone())
     }
 
     /// Whether the member has started before, that is, has stored an incarnation.

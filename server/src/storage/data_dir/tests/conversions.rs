@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use quorra_net::procedures::start::{RecordFile, RecordFiles};
+
 use super::*;
 
 type Files = BTreeMap<String, String>;
@@ -220,6 +222,26 @@ fn a_wal_of_another_member_directory_is_refused() {
     assert!(refusal(&root, Some(&wal)).contains("does not belong to"));
     DataDir::open(&other).and_then(|it| it.count(Incarnation(1))).expect("it is new");
     fs::rename(other.join("member"), root.join("member")).expect("it can be moved");
+    assert!(refusal(&root, Some(&wal)).contains("does not belong to"));
+}
+
+#[test]
+fn an_emptied_owner_file_is_written_again_only_by_a_member_that_has_run() {
+    let scratch = Scratch::new("emptied-owner");
+    let [root, wal] = ["data", "journal"].map(|name| scratch.0.join(name));
+    let owner = || fs::read_to_string(wal.join("owner")).expect("it exists");
+    let empty_owner = || {
+        let directory = DataDir::lock(&root, Some(&wal)).expect("it is usable");
+        directory.record_files().truncate(RecordFile::WalOwner, 0).expect("it exists");
+        assert_eq!(owner(), "");
+    };
+    run_member(&root, Some(&wal));
+    let id = owner();
+    empty_owner();
+    run_member(&root, Some(&wal));
+    assert_eq!(owner(), id);
+    empty_owner();
+    fs::remove_file(root.join("member/mark")).expect("it exists");
     assert!(refusal(&root, Some(&wal)).contains("does not belong to"));
 }
 
