@@ -273,7 +273,7 @@ impl Arbiter {
                 continue;
             }
             let (rival, held) = (&theirs.profile, record.verdict(theirs.profile.id));
-            let offered = theirs.dispute_with(own.id).map(|it| it.verdict).filter(|it| {
+            let offered = theirs.verdict(own.id).filter(|it| {
                 let binds =
                     it.winner == own.id || is_same_cluster && rival.service != Service::Yielded;
                 it.is_operators() && binds && Some(*it) > held
@@ -299,12 +299,9 @@ impl Arbiter {
         let mut winners = Vec::from_iter(stored.map(|it| (it.rival.clone(), None)));
         let pausing =
             self.sightings.values().find(|it| it.pauses.is_some() && it.profile().id == named);
-        winners.extend(pausing.map(|it| {
-            (
-                it.profile().clone(),
-                it.encounter.announcement.dispute_with(own.id).map(|it| it.verdict),
-            )
-        }));
+        if let Some(theirs) = pausing.map(|it| &it.encounter.announcement) {
+            winners.push((theirs.profile.clone(), theirs.verdict(own.id)));
+        }
         let applies = winners.iter().any(|(rival, _)| rival.id == named);
         if applies {
             winners.iter().for_each(|(rival, offered)| self.record.overrule(own, rival, *offered));

@@ -37,7 +37,7 @@ pub(super) enum Cause {
 pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -> Decision {
     let (own, other) = (&ours.profile, &theirs.profile);
     let is_successor = was_forced_from(theirs, ours);
-    let has_yielded_to_us = theirs.dispute_with(own.id).is_some_and(|it| it.is_lost());
+    let has_yielded_to_us = theirs.verdict(own.id).is_some_and(|it| it.winner == own.id);
     // Being forced from this history is not enough: an old copy of the data may just have got a member's
     // address. The other side must be that very member, or have removed one of the current members.
     let has_replaced =

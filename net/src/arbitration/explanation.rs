@@ -46,52 +46,20 @@ impl Explanation {
         let holdings = Vec::from_iter([ours].into_iter().chain(all).map(holding)).join(" ");
         let has_yielded = record.has_yielded_to(theirs.id);
         if has_yielded || cause.is_some() {
-            let is_overruled = record.verdict(theirs.id).is_some_and(|it| it.is_operators());
-            let reason = match cause.filter(|_| !has_yielded) {
-                Some(Cause::Quorum) => {
-                    "The other history has a quorum, and counts this side as its own."
-                }
-                Some(Cause::FewerWrites) => "Both began empty, and this side has fewer writes.",
-                Some(Cause::KeysOnInitialMember) => {
-                    "This cluster is unused, and one of its initial members holds keys."
-                }
-                Some(Cause::Overruled) => {
-                    "The other side reports that an operator has decided that."
-                }
-                None if is_overruled => "An operator has decided that.",
-                None if record.successors.contains(&theirs.id) => {
-                    "The other history was forced from this one."
-                }
-                None => {
-                    "Version 0.4.0 has guessed that. If this member's peers serve, overrule it."
-                }
-            };
-            return Self::decided(
-                Outcome::Lost,
-                theirs,
-                &[ours],
-                has_yielded,
-                format!("{holdings} {reason}"),
-            );
+            let reason = reason(record, theirs, cause.filter(|_| !has_yielded));
+            let evidence = format!("{holdings} {reason}");
+            return Self::decided(Outcome::Lost, theirs, &[ours], has_yielded, evidence);
         }
         let has_given_way = |it: &&&Announcement| match it.profile.service {
             Service::Serving => false,
             Service::Suspended => it.profile.cluster == ours.cluster || !it.profile.has_data,
-            Service::Yielded => {
-                it.profile.cluster == ours.cluster || it.dispute_with(ours.id).is_some()
-            }
+            Service::Yielded => it.profile.cluster == ours.cluster || it.verdict(ours.id).is_some(),
         };
         let losers = Vec::from_iter(heard.iter().filter(has_given_way).map(|it| &it.profile));
-        match losers.first().filter(|_| ours.service == Service::Serving) {
-            Some(first) => Self::decided(
-                Outcome::Won,
-                ours,
-                &losers,
-                first.service == Service::Yielded,
-                holdings,
-            ),
-            None => Self::split(ours, theirs, holdings),
+        if losers.is_empty() || ours.service != Service::Serving {
+            return Self::split(ours, theirs, holdings);
         }
+        Self::decided(Outcome::Won, ours, &losers, losers[0].service == Service::Yielded, holdings)
     }
 
     fn decided(
@@ -104,14 +72,11 @@ impl Explanation {
         let (names, other) =
             (Vec::from_iter(losers.iter().map(|it| &*it.name)).join(" and "), &winner.name);
         let subject = if losers.len() > 1 { format!("Each of {names}") } else { names.clone() };
-        let summary = match has_yielded {
-            true => format!(
-                "{subject} serves no clients, because its history has yielded to that of {other}"
-            ),
-            false => format!(
-                "{subject} serves no clients while it hears {other}, which has another history"
-            ),
+        let why = match has_yielded {
+            true => format!(", because its history has yielded to that of {other}"),
+            false => format!(" while it hears {other}, which has another history"),
         };
+        let summary = format!("{subject} serves no clients{why}");
         let mut advice = String::from("No data is deleted.");
         if !has_yielded {
             advice += &format!(
@@ -142,16 +107,12 @@ impl Explanation {
 
     fn split(ours: &Profile, theirs: &Profile, mut evidence: String) -> Self {
         if ours.cluster != theirs.cluster {
-            evidence += &format!(
-                " There is a cluster ID mismatch: {} and {}.",
-                ours.cluster, theirs.cluster
-            );
+            let (own, other) = (ours.cluster, theirs.cluster);
+            evidence += &format!(" There is a cluster ID mismatch: {own} and {other}.");
         }
+        let (own, other) = (&ours.name, &theirs.name);
         Self {
-            summary: format!(
-                "{} and {} reach each other, but serve different clusters",
-                ours.name, theirs.name
-            ),
+            summary: format!("{own} and {other} reach each other, but serve different clusters"),
             evidence,
             advice: "A client that uses both sees two stores. Check the peer URLs in both member \
                      lists, and that all hosts have the same --peer-secret-file. If those are \
@@ -160,6 +121,23 @@ impl Explanation {
             outcome: Outcome::Split,
             is_over: false,
         }
+    }
+}
+
+/// Why this member pauses for `rival`, or without a `cause`, why it has yielded.
+fn reason(record: &Record, rival: &Profile, cause: Option<Cause>) -> &'static str {
+    let is_overruled = record.verdict(rival.id).is_some_and(|it| it.is_operators());
+    let is_proved = record.successors.contains(&rival.id);
+    match cause {
+        Some(Cause::Quorum) => "The other history has a quorum, and counts this side as its own.",
+        Some(Cause::FewerWrites) => "Both began empty, and this side has fewer writes.",
+        Some(Cause::KeysOnInitialMember) => {
+            "This cluster is unused, and one of its initial members holds keys."
+        }
+        Some(Cause::Overruled) => "The other side reports that an operator has decided that.",
+        None if is_overruled => "An operator has decided that.",
+        None if is_proved => "The other history was forced from this one.",
+        None => "Version 0.4.0 has guessed that. If this member's peers serve, overrule it.",
     }
 }
 

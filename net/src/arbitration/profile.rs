@@ -12,7 +12,7 @@ use quorra_core::replica::Replica;
 use quorra_core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-use super::record::{DISPUTES_MAX, Dispute};
+use super::record::{DISPUTES_MAX, Dispute, Verdict};
 
 /// The limit on the members in an announcement, and separately on the removed members.
 pub(super) const MEMBERS_MAX: usize = 64;
@@ -228,8 +228,8 @@ impl Announcement {
         Some(Duration::from_nanos(u64::try_from(ago).unwrap_or(0)))
     }
 
-    pub(super) fn dispute_with(&self, rival: HistoryId) -> Option<&Dispute> {
-        self.disputes.iter().find(|it| it.rival.id == rival)
+    pub(super) fn verdict(&self, rival: HistoryId) -> Option<Verdict> {
+        self.disputes.iter().find(|it| it.rival.id == rival).map(|it| it.verdict)
     }
 
     /// The IDs that the sender looks for among the removed members of another history.

@@ -192,10 +192,8 @@ impl Record {
             Some(Reason::Overruled(number)) => Reason::Overruled(number.saturating_add(1)),
             _ => Reason::Overruled(1),
         };
-        self.add(
-            rival,
-            Verdict { reason, winner: ours.id, is_related: ours.cluster == rival.cluster },
-        );
+        let is_related = ours.cluster == rival.cluster;
+        self.add(rival, Verdict { reason, winner: ours.id, is_related });
     }
 
     /// Resets the record for `history`, unless it already describes that history.
