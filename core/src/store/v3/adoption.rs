@@ -13,9 +13,9 @@ use super::compaction::Compaction;
 use super::history::{History, Removed, Slot};
 use super::import::REVISION_MAX;
 use super::key_index::Versions;
+use super::loader::check_version;
 use super::pins::Pins;
 use super::record::{Fields, PLACEHOLDER_VERSION};
-use super::snapshot::check_version;
 use super::{Authorship, Blocks, Import, Lease, LeaseId, Record, Revision, Store};
 
 /// The TTL of a lease that is only known from a key: etcd's maximum, in seconds.

@@ -11,7 +11,7 @@ use super::arena::Arena;
 use super::history::{Founding, Placed};
 use super::key_index::{KeyIndex, Versions};
 use super::lease::Leases;
-use super::snapshot::{Made, check_version, with_history};
+use super::loader::{Made, check_version, with_history};
 use super::{Authorship, Lease, LeaseId, Record, Revision, Store};
 use crate::codec::DecodeError;
 use crate::raft::Index;

@@ -64,6 +64,7 @@ mod key_index;
 mod lease;
 mod lease_list;
 mod lending;
+mod loader;
 mod pins;
 mod read_buffers;
 mod read_queue;
@@ -107,6 +108,7 @@ pub use kept_revision::KeptRevision;
 pub(super) use lease::LeaseTable;
 pub use lease::{Lease, LeaseCheckpoint};
 pub use lease_list::LeaseList;
+pub use loader::Loader;
 pub use pins::Pin;
 pub(super) use read_buffers::ReadBuffers;
 pub use record::Record;
@@ -118,7 +120,7 @@ pub use request::{
 };
 pub use revision::Revision;
 pub use scan::Scan;
-pub use snapshot::{Loader, Snapshot};
+pub use snapshot::Snapshot;
 pub use statistics::Statistics;
 pub use watch_index::Watcher;
 

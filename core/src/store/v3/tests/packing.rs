@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::codec::Reader;
-use crate::store::v3::snapshot::{Loader, Snapshot};
+use crate::store::v3::{Loader, Snapshot};
 
 const KEYS: [&str; 9] = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
 
