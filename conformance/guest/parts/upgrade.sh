@@ -48,11 +48,11 @@ first_boot() {
   runs previous
   prints new value after
 
-  step "finalizing raises the format level"
+  step "finalizing keeps the format level, which both versions share"
   install_package release
   restart_member
   await quorractl upgrade finalize
-  test "$(format_level)" -gt "$level"
+  prints "$level" format_level
 
   step "the old cluster directory takes shared settings"
   quorractl settings sync >/dev/null
