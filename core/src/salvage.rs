@@ -224,7 +224,8 @@ fn load(
     Ok((at, state, entries))
 }
 
-/// A bad sector costs only its own page. The zeros in its place fail the checksums.
+/// Reads a range, page by page if it cannot be read at once, so that a bad sector loses only its own page.
+/// Unreadable pages are returned as zeros, which later fail the checksums.
 fn read_or_zeros(wanted: DiskRead, read: &mut impl FnMut(DiskRead) -> Option<Bytes>) -> Bytes {
     if let Some(bytes) = read(wanted).filter(|bytes| bytes.len() as u64 == wanted.length) {
         return bytes;

@@ -31,7 +31,7 @@ pub(super) type Settled = (RequestId, Result<Response, Failure>);
 struct Works {
     requests: BTreeMap<WorkId, RequestId>,
     works: BTreeMap<RequestId, WorkId>,
-    /// The work from this ID on has no client yet.
+    /// The first work ID that `take_new_work` has not returned yet, so that no client is assigned to it.
     unassigned: u64,
     reads: LongReads,
 }
@@ -362,7 +362,7 @@ impl Machine {
         }
     }
 
-    /// Whether the state is a placeholder, and the one before it is freed.
+    /// Whether a received snapshot can be loaded now: the state is a placeholder, and the old state is freed.
     pub(super) fn awaits_load(&self) -> bool {
         self.state.is_placeholder() && self.replaced.is_empty()
     }

@@ -21,8 +21,10 @@
 //!         -> writes        the identity is recognised: Reply
 //! ```
 //!
-//! A linearizable read joins the turn's one read-index round (`reads`) and is answered from the store when
-//! the confirmed index is applied. A serializable read goes straight to the store.
+//! A *turn* is one event-loop iteration, and the *log lane* is the queue of WAL writes.
+//!
+//! All linearizable reads of a turn share one read-index round (`reads`), and are answered from the store
+//! when the confirmed index is applied. A serializable read goes straight to the store.
 //!
 //! # Invariants
 //! - Only entries that are committed *and* durable here are applied, so a restart never exposes an older
@@ -129,8 +131,8 @@ pub struct Replica {
     periodic_proposals: PeriodicProposals,
     promoter: Promoter,
     compactor: Compactor,
-    /// This member's incarnations since its data directory was created. `None` once the log holds a command
-    /// that one of them proposed.
+    /// The range of this member's starts since its data directory was created. `None` once the log holds a
+    /// command that the member proposed in one of them.
     life: Option<Life>,
     beginning: Beginning,
     repair: Option<Repair>,
@@ -315,7 +317,8 @@ impl Replica {
     /// Freezes or unfreezes this member. A frozen leader does not expire, compact, import or back up
     /// anything.
     ///
-    /// This preserves the data of a member that refuses clients, since they cannot renew their leases.
+    /// A member that refuses clients is frozen to preserve its data: the clients cannot renew their leases,
+    /// so their keys would otherwise expire.
     pub fn freeze(&mut self, is_frozen: bool) {
         if core::mem::replace(&mut self.is_frozen, is_frozen) && !is_frozen {
             // Forget reports of this member's removal, which may have come from a cluster that split off with

@@ -112,7 +112,7 @@ impl Replica {
         (self.makes_periodic_proposals() && !self.is_fenced()).then(|| self.raft.term())
     }
 
-    /// How long ago a client last wrote. None if no such write follows the snapshot that was loaded.
+    /// How long ago a client last wrote. None if no client write was applied since the state was loaded.
     #[must_use]
     pub fn since_client_write(&self, now: Now) -> Option<Duration> {
         self.state().witnessed().client_write.map(|stamp| self.since(now, stamp))
@@ -184,8 +184,8 @@ impl Replica {
         self.machine.administered()
     }
 
-    /// The user to whom a token was issued, if this member remembers it. The token may no longer be
-    /// valid, so this names a client and must not authorize it.
+    /// The user to whom a token was issued, if this member remembers it. The token may no longer be valid, so
+    /// use the result only to label a client, never to authorize a request.
     #[must_use]
     pub fn user_of_token(&self, token: &str) -> Option<&str> {
         self.sessions.user_of(token)

@@ -1,9 +1,9 @@
 //! The times and authors of revisions in a snapshot file.
 //!
-//! The bucket also records the *format level*: the cluster-wide version of Quorra's data formats.
-//!
-//! etcd's records have no room for them, so they go into a bucket of their own. etcd, and versions of
+//! etcd's records have no room for them, so they go into a bbolt bucket of their own. etcd, and versions of
 //! Quorra that do not know the bucket, ignore it.
+//!
+//! The bucket also records the *format level*: the cluster-wide version of Quorra's data formats.
 //!
 //! ```text
 //! key                            value
@@ -70,8 +70,8 @@ impl Writer {
         if is_backed_up {
             tree.push(pages, BACKUP_KEY, 1, |out| out.put_byte(1));
         }
-        // The source cluster has already given up downgrades to older versions, so a restored cluster can
-        // start at the same level.
+        // At such a level the cluster can no longer be downgraded to older versions. So a cluster restored
+        // from this snapshot loses nothing by starting at the same level.
         if level > Level::AUTOMATIC {
             tree.push(pages, LEVEL_KEY, 1, |out| out.put_byte(level.number()));
         }
@@ -101,7 +101,7 @@ impl Writer {
         }
     }
 
-    /// Writes the revisions that were added since the last value.
+    /// Writes the buffered revisions to the bucket, as one `times` value.
     pub(super) fn flush(&mut self, tree: &mut Tree, pages: &mut Pages) {
         if !self.times.is_empty() {
             let key = [TIMES_PREFIX, &self.first.to_be_bytes()].concat();

@@ -8,7 +8,8 @@ use sha2::{Digest, Sha256};
 use crate::codec::{DecodeError, Reader, Write};
 use crate::history::HistoryId;
 
-/// Where the cluster is backed up, and with which encryption key. It is replicated from format level 3 on.
+/// Where the cluster is backed up, and with which encryption key. It is replicated once the cluster-wide
+/// version of the data formats (the format level) is at least 3.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
     pub(crate) target: String,

@@ -85,7 +85,7 @@ mod kind {
     /// The format level and whether the v2 API is off by default, directly after the header.
     /// Absent at level 1.
     pub(super) const LEVEL: u8 = 10;
-    /// The progress of a live import, after the authors.
+    /// The progress of a live import (the copying of a running etcd cluster). It follows `AUTHORS`.
     pub(super) const IMPORT: u8 = 11;
 }
 

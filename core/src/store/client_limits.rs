@@ -1,5 +1,7 @@
-//! The limits that an operator has set for clients. They are replicated from format level 3 on. Each
-//! member enforces them on its own clients before it proposes, so they never change an entry's result.
+//! The limits that an operator has set for clients.
+//!
+//! They are replicated once the cluster-wide version of the data formats (the format level) is at least 3.
+//! Each member enforces them on its own clients before it proposes, so they never change an entry's result.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;

@@ -10,13 +10,13 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-/// Larger allocations have pages of their own.
+/// The largest allocation that shares its pages with others. Larger ones have pages of their own.
 pub(super) const SHARED_PAGE_BYTES_MAX: usize = 14 << 10;
 /// Bytes that are copied in about the time that it takes to visit a key.
 pub(super) const BYTES_PER_KEY: usize = 512;
 /// Freeing less is not worth a pass.
 const FREED_BYTES_MIN: u64 = if cfg!(test) { 256 } else { 1 << 20 };
-/// A pass is due when the store has shrunk by this fraction of what is left.
+/// A pass is due when the store has shrunk by its remaining size divided by this.
 const SHRUNK_PART: u64 = 8;
 /// Upper limits of what jemalloc's thread cache holds of one size class.
 const CACHED_MAX: usize = 200;
@@ -36,8 +36,10 @@ pub(super) struct Passes {
 }
 
 impl Passes {
-    /// Notes a change of the store's size. New records can only use the holes of their own size, so
-    /// a pass is also due after the whole size of the store was freed and replaced.
+    /// Records a change of the store's size.
+    ///
+    /// Even if the store has not shrunk, a pass is due once the freed bytes add up to its size. New records
+    /// only reuse freed slots of their own size, so replacing records can leave pages sparse too.
     pub(super) fn resized(&mut self, before: u64, after: u64) {
         if after < before {
             self.peak_bytes = self.peak_bytes.max(before);

@@ -125,8 +125,8 @@ impl State {
         &self.metadata
     }
 
-    /// Only for an import or a salvage, before the state is replicated, and for applying the commands of a
-    /// live import.
+    /// Mutable access to the metadata. Use it only to build a state that is not replicated yet (from etcd's
+    /// files or from damaged ones), or to apply the commands of a live import from etcd.
     pub(super) fn metadata_mut(&mut self) -> &mut ClusterMetadata {
         &mut self.metadata
     }

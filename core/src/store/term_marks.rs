@@ -1,4 +1,5 @@
-//! Identifies the log that has led to a state, from format level 4 on.
+//! Identifies the log that has led to a state. Used from format level 4 on (the cluster-wide version of the
+//! data formats).
 //!
 //! A quorum that restarts from older copies of its data directories reuses terms and indexes for other
 //! commands. A snapshot has no entries that could show this, so the state keeps a *mark* for each term: the

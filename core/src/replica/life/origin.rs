@@ -7,8 +7,8 @@
 //! A cluster may also be bootstrapped from a restored snapshot. Each initial member then starts with that
 //! state as a checkpoint, and with this record beside it.
 //!
-//! A command of this member in its own log proves that it had a leader, and has everything that was committed
-//! earlier. From then on the log is sufficient, and the record is removed.
+//! Once the member's log holds a command that the member proposed itself, it has had a leader, and has
+//! everything that was committed earlier. From then on the log is sufficient, and the record is removed.
 //!
 //! A self-repair (see `recovery::repair`) moves damaged files away to fetch the data from the leader. It
 //! reinitializes the data directory, with a record that says so.
@@ -93,7 +93,7 @@ pub(super) fn batch_behind(state: Position) -> LogBatch {
 pub(crate) struct Origin {
     /// The cluster that the member bootstrapped or joined.
     pub(crate) bootstrap: Bootstrap,
-    /// The first start.
+    /// The incarnation of the member's first start on this data directory.
     pub(crate) incarnation: Incarnation,
     /// If a self-repair reinitialized the directory: the term and the vote of the damaged WAL.
     pub(crate) repair: Option<HardState>,
@@ -187,7 +187,7 @@ impl Origin {
     }
 }
 
-/// The range of a member's incarnations since its data directory was initialized.
+/// A member's *life*: the range of its incarnations since its data directory was initialized.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Life {
     pub(crate) member: MemberId,

@@ -19,7 +19,7 @@ pub(crate) struct Peers {
     acknowledged: BTreeMap<MemberId, Position>,
     /// The connected peers that have reached their memory limit.
     short_of_memory: BTreeSet<MemberId>,
-    /// When a peer last said that an import is about to begin.
+    /// When a peer last announced that a live import (a copy of a running etcd cluster) is about to begin.
     pub(crate) import_announced_at: Option<Instant>,
 }
 
@@ -88,9 +88,9 @@ impl Replica {
 
     /// Records an acknowledgement from a member in the current term.
     ///
-    /// Other senders are ignored, because their number is unbounded. An entry acknowledged in an older term
-    /// may since have been replaced here, and a member that is reminded of an entry that it never had would
-    /// conclude that its disk is damaged.
+    /// Non-members are ignored, because their number is unbounded. So are older terms, because the entry at
+    /// that index may since have been replaced here. The recorded position is sent back to the peer in the
+    /// next handshake, and a peer that never had that entry would conclude that its disk is damaged.
     pub(crate) fn remember_acknowledgement(&mut self, from: MemberId, term: Term, index: Index) {
         let is_member = self.machine.state().membership().members.contains_key(&from);
         let counts = is_member && term == self.raft.term();
@@ -124,8 +124,10 @@ impl Replica {
 
     /// Records the incarnation from the handshake of a peer that has connected.
     ///
-    /// Below format level 4, it helps to rule out that the peer's snapshot lacks writes that this member has
-    /// applied. Without it, the member saves a copy of its state before it installs any snapshot.
+    /// Below format level 4 (the cluster-wide version of the data formats), a snapshot cannot prove that it
+    /// has all writes that this member has applied. Incarnations can show that no other voter has restarted,
+    /// and so that none has lost writes. Otherwise the member saves a copy of its state before it installs a
+    /// snapshot.
     pub fn note_incarnation(&mut self, peer: MemberId, incarnation: Incarnation) {
         self.storage.peer_starts.connected(peer, incarnation);
     }

@@ -9,7 +9,7 @@ use crate::time::{Duration, Instant, WallTime};
 
 /// How often the leader looks for expired v2 nodes (etcd: 500 ms).
 const SYNC_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a proposed version may take before it is proposed again.
+/// How long to wait for a proposed cluster version to be applied before proposing it again.
 const VERSION_RETRY: Duration = Duration::from_secs(5);
 
 /// How long an alarm may take to be applied before it is raised again.

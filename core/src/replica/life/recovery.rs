@@ -6,6 +6,8 @@
 //!
 //! A *forced start* is one with `--force-new-cluster`, which begins a new *history* (line of committed
 //! entries). A *self-repair* moves damaged files to `set-aside/`, and fetches the data from the leader.
+//!
+//! The *driver* is the caller, which performs the disk reads and writes that recovery requests.
 
 mod alone;
 mod assembly;
@@ -88,7 +90,7 @@ pub struct Recovery {
     repairs: bool,
     skips_covered: bool,
     memory_limit: usize,
-    /// How many states earlier repairs have set aside.
+    /// How many earlier states of this member are kept in `set-aside/`.
     set_aside: usize,
     /// The damage for which a self-repair has just begun.
     repair_cause: Option<RecoveryError>,
@@ -206,7 +208,8 @@ impl Recovery {
         self
     }
 
-    /// Says how many states earlier repairs have set aside. At the limit, no self-repair begins.
+    /// Sets how many earlier states of this member are kept in `set-aside/`. If that number has reached its
+    /// limit, no self-repair begins.
     #[must_use]
     pub fn with_set_aside(mut self, states: usize) -> Self {
         self.set_aside = states;
@@ -387,7 +390,8 @@ impl Recovery {
             None => return Err(RecoveryError::Unreadable(File::Mark)),
         };
         self.remembered = Some(remembered);
-        // The segment with the newest durable record is removed only after a later segment has records.
+        // The segment that the `mark` file names is removed only after a later segment has records. So if
+        // neither it nor a later one exists, WAL data is lost.
         let known = remembered.mark;
         let is_there = |found: &Found| matches!(found.file, File::Segment(n) if n >= known.segment);
         if !self.alone && !self.found.iter().any(is_there) {
@@ -506,8 +510,8 @@ impl Recovery {
         }
     }
 
-    /// Converts a WAL error. If a damaged checkpoint was skipped, that is the likely cause, because the WAL
-    /// need not contain the entries that it covered.
+    /// Converts a WAL error. If a damaged checkpoint was skipped, the error names that checkpoint as the
+    /// likely cause, because the entries that the checkpoint covered may have been removed from the WAL.
     fn blame(&self, error: wal::RecoveryError) -> RecoveryError {
         match self.damage {
             Some(damage) => RecoveryError::Damaged(damage, error),

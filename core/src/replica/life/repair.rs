@@ -45,8 +45,8 @@ impl Replica {
         self.repair.is_some()
     }
 
-    /// Takes the numbers of the set-aside states that are on disk. A driver calls this before the
-    /// first step, and whenever an operator may have removed one.
+    /// Records which states are in `set-aside/`, by their file numbers. Call it before the replica's first
+    /// step, and whenever an operator may have removed a state.
     pub fn note_set_aside(&mut self, numbers: impl IntoIterator<Item = u64>) {
         self.storage.outvoted.note(numbers.into_iter().collect());
     }

@@ -8,8 +8,9 @@
 //! it may have to become the leader, but only to transfer leadership. If no hash has a quorum, the mismatch
 //! is reported to the operator and no member is fenced.
 //!
-//! Members are seldom at the same index when they report. So each keeps its hashes at the newest multiples of
-//! a few powers of two: in a quiet cluster the small ones coincide, in a busy one the large ones.
+//! Members are seldom at the same index when they report. So for a few powers of two, each member keeps its
+//! hash at the newest index that is a multiple of that power. In a quiet cluster the members' indexes
+//! coincide for the small powers, in a busy one only for the large powers.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -62,7 +63,7 @@ pub(crate) struct Hashes {
 }
 
 impl Hashes {
-    /// Whether the hash at an index is wanted, and not known yet.
+    /// Whether `index` is one of those at which a hash is kept, and its hash is not recorded yet.
     pub(crate) fn lack(&self, index: Index) -> bool {
         let [finest, ..] = self.newest;
         index.0.is_multiple_of(DISTANCES[0]) && finest.is_none_or(|(known, _)| known != index)
@@ -133,7 +134,8 @@ impl Reports {
         self.heard.get(&member).is_some_and(|heard| heard.is_fenced)
     }
 
-    /// Judges by the newest index that the hashes can be compared at; none if too few are known.
+    /// Compares this member's hash with the voters' at the newest index where that is possible. None if too
+    /// few hashes are known.
     fn judge(
         &self,
         me: MemberId,
@@ -225,7 +227,7 @@ impl Replica {
         let (hashes, is_fenced) = (report.hashes, report.wants_behind.is_some());
         let disagreements = &mut self.reports.disagreements;
         disagreements.compare(now, from, &self.machine.hashes(), &hashes);
-        // A fenced peer is going to replace its state.
+        // Forget a mismatch with a fenced peer, because that peer is going to replace its state.
         disagreements.retain(|peer| self.peers.is_connected(peer) && !(is_fenced && peer == from));
         self.reports.heard.insert(from, Heard { hashes, is_fenced });
         self.review_state(effects);
@@ -234,8 +236,8 @@ impl Replica {
         }
     }
 
-    /// A planted bug: repeatedly corrupts the state of the member with the lowest ID during the first five
-    /// seconds of its monotonic clock.
+    /// A deliberate bug for the simulator: repeatedly corrupts the state of the member with the lowest ID
+    /// during the first five seconds of its monotonic clock.
     fn spoil_state(&mut self) {
         let first = self.machine.state().membership().members.keys().next();
         let is_young = self.now.monotonic < Instant(0) + INTERVAL * 5;

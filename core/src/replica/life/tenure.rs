@@ -1,8 +1,9 @@
 //! A member's *tenure*: how long it has run this version, and whether an older one has run in its cluster.
 //! That decides when an upgrade is finalized.
 //!
-//! It is stored at the end of both slots of the `mark` file, which records the end of the WAL. Older versions
-//! ignore those bytes, and overwrite them when they run. So a member that is rolled back forgets its tenure.
+//! The tenure is stored in the `mark` file, whose main purpose is to record the end of the WAL. It takes the
+//! last bytes of each of that file's two slots. Older versions ignore those bytes, and overwrite them when
+//! they run. So a member that is rolled back forgets its tenure.
 //!
 //! ```text
 //! tenure   format level (1)  provenance (1)  native (1)  running time in seconds (8)  CRC (4)
@@ -22,7 +23,7 @@ use crate::time::Duration;
 /// reports, so the knowledge outlives the members that had it first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Provenance {
-    /// The member joined the cluster, and has not been told yet.
+    /// The member joined the cluster, and no peer has reported the cluster's value yet.
     Unknown = 0,
     /// This version bootstrapped the cluster without any data.
     New = 1,

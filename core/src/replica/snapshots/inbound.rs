@@ -38,7 +38,7 @@ const GIVE_UP_AFTER: Duration = Duration::from_secs(60);
 pub(crate) struct Destination {
     /// A snapshot of any other cluster is rejected.
     pub(crate) cluster: ClusterId,
-    /// The v3 revision of the state that it is going to replace.
+    /// The v3 revision of this member's current state, which the snapshot is going to replace.
     pub(crate) revision: i64,
     /// See [`State::new`].
     pub(crate) slice_keys: usize,
@@ -246,7 +246,7 @@ impl Inbound {
         Published { at, bytes: self.total }
     }
 
-    /// The file is complete on disk, and was read back.
+    /// Ends the transfer and returns its snapshot. Call it once the file is published and was read back.
     pub(crate) fn into_installed(self) -> Option<Installed> {
         let Published { at, bytes } = self.published();
         let Stage::Publishing(placeholder) = self.stage else { return None };

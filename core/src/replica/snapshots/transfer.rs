@@ -156,8 +156,8 @@ impl Transfers {
         taken
     }
 
-    /// Completes a snapshot that has fully arrived. An error names one that was unusable or not
-    /// accepted, and is dropped.
+    /// Completes a snapshot that has fully arrived. If it is unusable or `accepts` rejects it, it is dropped,
+    /// and the error holds its ID.
     pub(crate) fn complete_inbound(
         &mut self,
         accepts: impl FnOnce(&Remains, Position) -> bool,
@@ -285,8 +285,8 @@ mod tests {
 
     /// Regression test (core seed 11846): a snapshot was abandoned for another, and then sent again.
     ///
-    /// A slow disk's completion for the first transfer was taken for that of the second. The first one's
-    /// removal was still queued, so the installed snapshot lost its file.
+    /// A slow disk completed the first transfer's write, and that was mistaken for the second transfer's. The
+    /// removal of the first transfer's file was still queued, and deleted the installed snapshot.
     #[test]
     fn the_disk_s_answer_for_a_reception_that_was_given_up_completes_no_later_one() {
         let mut transfers = Transfers::new(Checkpoints::new((0, 1_000), None, Vec::new()), 100);

@@ -6,12 +6,12 @@
 use crate::time::{Duration, Instant};
 
 const PARTS_MIN: u64 = 4;
-/// 16 MiB, which fills 900 Mbit/s at a round trip of 150 ms.
+/// The largest window, in snapshot parts: 16 MiB, which fills 900 Mbit/s at a round trip of 150 ms.
 const PARTS_MAX: u64 = 128;
 
 pub(super) struct Window {
     pub(super) parts: u64,
-    /// The offset whose acknowledgement ends this round, and when the round began.
+    /// The round trip that is being timed: the offset whose acknowledgement ends it, and when it began.
     round: Option<(u64, Instant)>,
     shortest_round: Duration,
 }

@@ -1,4 +1,5 @@
-//! What the backup schedule needs of the disk.
+//! Disk access for the continuous backup: retains and reads the WAL, and requests checkpoints (Raft snapshots
+//! on disk).
 
 use alloc::vec::Vec;
 
@@ -10,8 +11,8 @@ use crate::raft::{Entry, Index, Position};
 use crate::replica::{Effect, Effects, ReadId};
 
 impl Storage {
-    /// Retains the WAL after the oldest `wanted` index for which that takes at most `bytes_max`. Nothing is
-    /// retained while disk space is short.
+    /// Retains the WAL after one of the `wanted` indexes: the oldest that is followed by at most `bytes_max`
+    /// of WAL. Nothing is retained while disk space is low.
     pub(in crate::replica) fn keep_for_backup(
         &mut self,
         wanted: impl Iterator<Item = Index>,

@@ -1,5 +1,7 @@
 //! The bulk lane: the disk queue for large writes that no client waits for. It tracks the purpose of each
 //! batch.
+//!
+//! A *ticket* is a batch's sequence number. A *checkpoint* is a Raft snapshot on disk.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;

@@ -24,7 +24,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(30);
 const FULL_RETRY: Duration = Duration::from_secs(1);
 /// When disk space is low, an early checkpoint must free more than `log_bytes_min` divided by this.
 const SHORT_PART: u64 = 32;
-/// For how many entries a restored checkpoint is kept while the cluster has no key.
+/// For how many entries the checkpoint that a cluster was restored from is kept while there is no cluster key
+/// (the secret with which members authenticate each other).
 ///
 /// The first leader normally commits that key at once, but a version before 0.3.0 with a peer secret never
 /// does.

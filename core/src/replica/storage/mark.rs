@@ -1,8 +1,8 @@
 //! The `mark` file, which records the newest durable WAL record. Each update of it is called a note.
 //!
-//! A deleted or truncated WAL looks like one that never held more. So about once a second the bulk lane
-//! writes a note, in place. No client write waits for it, and it may lag by that second. The member refuses
-//! to start with a WAL that ends before the noted record (`recovery`).
+//! A deleted or truncated WAL looks like one that never held more. So about once a second the bulk lane (the
+//! queue of background disk writes) writes a note, in place. No client write waits for it, and it may lag by
+//! that second. The member refuses to start with a WAL that ends before the noted record (`recovery`).
 //!
 //! A note also holds what recovery needs to judge a damaged WAL (*details*). That includes the preallocated
 //! (*prepared*) length of a segment, which is noted before the WAL uses that space.
@@ -148,8 +148,11 @@ impl Remembered {
         Self { number: self.number + 1, mark, details, ..self }
     }
 
-    /// The next note, which forbids a self-repair. A repair would mistake the term of a forced start for the
-    /// newest term that the member has voted in.
+    /// The next note, changed to forbid a self-repair (dropping damaged files to fetch the data from the
+    /// leader).
+    ///
+    /// A forced start on a truncated WAL writes it. A later repair would otherwise mistake the term of that
+    /// start for the newest term that the member has voted in.
     pub(crate) fn without_repair(self) -> Self {
         let details = self.details.map(|it| Details { is_dispensable: false, ..it });
         Self { number: self.number + 1, details, ..self }
@@ -284,7 +287,7 @@ pub(crate) struct Notes {
     precautions: Precautions,
     is_there: bool,
     is_under_way: bool,
-    /// The WAL waits until the newest prepared length is durable.
+    /// The WAL has newly prepared space, which it may not use until a note with that length is durable.
     is_awaited: bool,
     next_at: Instant,
 }

@@ -3,6 +3,8 @@
 //! The log lane carries the WAL writes that Raft messages wait for, and the bulk lane everything large. This
 //! module enforces the order between the two: a checkpoint is verified before the WAL that it covers is
 //! removed, and a received snapshot is verified before it replaces the state.
+//!
+//! A *ticket* is the sequence number of a batch of writes in its lane.
 
 mod backup;
 pub(super) mod bulk_lane;
@@ -194,7 +196,8 @@ impl Storage {
     /// Without this credit, writes would need room for a second checkpoint while the first is written.
     fn checkpoint_credit(&self) -> u64 {
         self.transfers.checkpoints.written().map_or(0, |written| {
-            // A partly covered segment stays, and so does the prepared space.
+            // The checkpoint frees neither a WAL segment that it covers only partly, nor preallocated WAL
+            // space.
             let staying = self.log.wal.bytes_since(written.at) + 2 * SEGMENT_BYTES;
             written.bytes.min(self.disk_bytes().saturating_sub(staying))
         })
@@ -393,7 +396,8 @@ impl Storage {
         self.bulk.submit(Purpose::Removal, ops, effects);
     }
 
-    /// Removes the `origin` file, which the log has made redundant.
+    /// Removes the `origin` file, which records how the member bootstrapped or joined its cluster. The log
+    /// has made it redundant.
     pub(super) fn forget_origin(&mut self, effects: &mut Effects) {
         self.bulk.submit(Purpose::Removal, Vec::from([DiskOp::Remove(File::Origin)]), effects);
     }

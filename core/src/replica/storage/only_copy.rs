@@ -32,8 +32,11 @@ use crate::time::Instant;
 enum Loss {
     /// It lacks some of them.
     Certain,
-    /// The two logs cannot be compared, or the snapshot lacks the `Publish` command of this member's last
-    /// start. The latter is no proof: a delayed `Publish` of an earlier start may have replaced it.
+    /// The snapshot may lack some.
+    ///
+    /// Either the two logs cannot be compared, or it does not show the `Publish` command (name and client
+    /// URLs) of this member's last start. That is no proof of a loss, because a delayed `Publish` of an
+    /// earlier start may have overwritten it.
     Possible,
 }
 

@@ -50,7 +50,8 @@ const UNREADABLE: &str = "the copy of the state failed verification";
 pub(crate) struct Outvoted {
     numbers: BTreeSet<u64>,
     precautions: Precautions,
-    /// Never decreases, so that an outdated listing cannot make a copy overwrite another.
+    /// The highest file number so far. It never decreases, so that an outdated directory listing cannot make
+    /// a new copy overwrite another.
     highest: u64,
     copy: Option<Box<Copying>>,
     /// Until the commit index passes this one, the state may have writes that the leader lacks.
@@ -205,7 +206,8 @@ impl Outvoted {
         self.copy.is_some() || self.is_needed(raft)
     }
 
-    /// Whether only an operator can let the repair continue.
+    /// Whether a copy is required, but the limit of set-aside states is reached. The snapshot then waits
+    /// until the operator deletes one.
     pub(crate) fn is_at_limit(&self, raft: &Raft) -> bool {
         let counted = self
             .numbers
@@ -217,7 +219,8 @@ impl Outvoted {
             && counted.count() >= SET_ASIDE_STATES_MAX
     }
 
-    /// Why the state cannot be set aside at present, or why its copy keeps it from being replaced.
+    /// Why the snapshot cannot be installed: the state cannot be set aside at present, or its copy leaves no
+    /// disk space for the snapshot.
     pub(crate) fn obstacle(&self, raft: &Raft) -> Option<&'static str> {
         let failed = self.obstacle.filter(|_| self.is_needed(raft));
         let is_in_the_way = self.has_snapshot_failed && self.is_on_disk(raft);

@@ -54,7 +54,8 @@ impl PeerStarts {
         self.waiting_since.map(|since| since + CONNECT_TIME).filter(|end| self.now < Some(*end))
     }
 
-    /// Whether each other voter of `own` runs in the incarnation that both states record.
+    /// Whether every other voter is connected, in the incarnation that is recorded both in this member's
+    /// state (`own`) and in the snapshot's (`later`).
     pub(super) fn rules_out_restart(&self, member: MemberId, own: &State, later: &State) -> bool {
         other_voters(member, own).all(|voter| {
             let running = self.connected.get(&voter).copied();

@@ -16,7 +16,7 @@ impl Precautions {
         self.0.into_iter().filter(|number| *number > 0)
     }
 
-    /// Adds a verified copy. Returns the one that it replaces, if any.
+    /// Adds a verified copy. If all slots are in use, it replaces the oldest copy, whose number is returned.
     pub(super) fn add(&mut self, number: u64) -> Option<u64> {
         let oldest = self.0.iter_mut().min()?;
         Some(core::mem::replace(oldest, number)).filter(|replaced| *replaced > 0)

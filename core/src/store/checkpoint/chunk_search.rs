@@ -80,8 +80,10 @@ fn intact(file: &[u8], offset: usize) -> Option<Front> {
     Front::at(file, offset).filter(|front| front.fits(file, offset, front.kind))
 }
 
-/// Scans byte by byte for the next intact chunk. A client's value can imitate a chunk, so the scan never
-/// accepts a section before the leases, such as users and roles.
+/// Scans byte by byte for the next intact chunk.
+///
+/// A client's value can imitate a chunk. So that it cannot forge users and roles, the scan accepts no chunk
+/// of the sections that precede the leases.
 fn search(file: &[u8], start: usize, least: Section) -> Option<usize> {
     let least = Some(least.max(Section::Leases));
     let plausible = |offset| Front::at(file, offset).filter(|it| Section::of(it.kind) >= least);
@@ -102,7 +104,7 @@ pub(super) fn parts(file: &Bytes) -> Vec<Part> {
             continue;
         }
         let front = Front::at(file, offset);
-        // The kind itself may be the damaged byte.
+        // The damaged byte may be the chunk's kind, so prefer a kind for which the checksum matches.
         let claimed = front.as_ref().and_then(|front| {
             let mut kinds = (0..=u8::MAX).filter(|kind| Section::of(*kind).is_some());
             Section::of(kinds.find(|kind| front.fits(file, offset, *kind)).unwrap_or(front.kind))

@@ -22,8 +22,8 @@ use crate::time::WallTime;
 
 /// Checks that a checkpoint can be loaded, without keeping its keys or values.
 ///
-/// It runs the loader, so it rejects the same input. The bytes may be split anywhere. It does keep
-/// directories and deletions, of which there may be many: see [`Remains`].
+/// It runs the loader, so it rejects the same input. The bytes may be fed in pieces of any size. It does keep
+/// a record of v2 directories and v3 deletions, of which there may be many: see [`Remains`].
 #[derive(Debug)]
 pub struct Verifier(Loader);
 

@@ -25,7 +25,7 @@ struct Collected {
     header: Option<(Position, i64, u8)>,
     metadata: ClusterMetadata,
     leases: Vec<(LeaseId, Lease)>,
-    /// In the order of their keys, deleted ones included.
+    /// The newest change of each v3 key, which may be a deletion, sorted by key.
     pairs: Vec<Pair>,
     /// Where a range of missing keys begins, until the next intact key ends it.
     missing_from: Option<Bytes>,
@@ -135,8 +135,10 @@ impl Collected {
     }
 }
 
-/// Enables authentication in each API whose users are lost, with `root` as its only user. Changes of those
-/// users must not have been applied.
+/// Enables authentication in each API (v2, v3) whose users may be lost, with root as its only user. The
+/// argument `root` is that user's password hash.
+///
+/// The caller must have skipped the log entries that change the users or roles of such an API.
 pub(crate) fn lock(state: &mut State, gaps: &Gaps, root: &PasswordHash) {
     if gaps.lacks_v3_users {
         use v3::auth::{Change, ROOT};

@@ -333,7 +333,7 @@ impl Body {
         }
     }
 
-    /// Whether it changes keys, leases or users. A live import forbids that.
+    /// Whether the command changes keys, leases or users. Such commands are rejected during a live import.
     pub(crate) fn is_client_write(&self) -> bool {
         let is_lease = matches!(self, Self::LeaseGrant { .. } | Self::LeaseRevoke { .. });
         is_lease || matches!(self, Self::V3(_) | Self::V2(_) | Self::V2Auth(_) | Self::V3Auth(_))

@@ -63,7 +63,8 @@ fn txn() -> Txn {
     Txn { compares: vec![compare], success: vec![Op::Range(range)], failure: vec![Op::Txn(nested)] }
 }
 
-/// The encoding of auth changes must never change either. The last case includes the caller.
+/// The encoding of auth changes must never change, so that existing logs stay readable. The last case also
+/// encodes the user who made the request.
 #[test]
 fn the_bytes_of_changes_of_users_and_roles_stay() {
     let (name, hash) = ("u".into(), Some(PasswordHash("h".into())));

@@ -81,7 +81,7 @@ fn while_a_file_is_made_nothing_goes_that_it_needs() {
     assert!(Export::of(&state, AT, Scope::Both, 1, Instant(0)).is_some());
 }
 
-/// Uses more leases than one slice writes, with both negative and positive IDs.
+/// Uses more leases than the export writes in one call, with both negative and positive IDs.
 #[test]
 fn leases_come_along_with_what_they_have_left() {
     let mut state = State::new(2);
@@ -165,7 +165,7 @@ fn users_and_roles_come_along() {
     assert!(changes.map(|change| compare(Some(change))).ends_with(&[true]), "the last one counts");
 }
 
-/// Enough revisions for several values in the bucket.
+/// Uses so many revisions that their times and authors take several values in the `quorra_history` bucket.
 #[test]
 fn times_and_authors_come_along() {
     use crate::raft::{Entry, EntryKind};

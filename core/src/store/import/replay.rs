@@ -158,12 +158,13 @@ impl<'a> Replay<'a> {
         let admission = if self.state.alarms().has(Kind::Corrupt) {
             Admission::Rejected
         } else if store.attached_from(id, &[]).is_none() {
-            // etcd only checks the permission for each attached key.
+            // etcd checks permissions only for the lease's keys, so anyone may revoke a lease without keys.
             Admission::Admitted
         } else if auth.check_lease(caller, (id, store), Access::Write).is_err() {
             Admission::Rejected
         } else if has_old_token && self.release < Release::V3_6 {
-            // Later patch releases do not check the age of root's token.
+            // The caller is root, with a token from an older auth revision. Earlier patch releases reject
+            // such a token, and later ones accept it.
             Admission::DependsOnRelease
         } else {
             Admission::Admitted

@@ -18,8 +18,8 @@
 //! **There are never two writable stores.** Clients cannot write here before `Finished`. The source
 //! is fenced only in `Finishing`, and `Finished` is only reached from there. It is released only in
 //! `Releasing`. Each attempt has a fence of its own, so a late release cannot undo a later fence.
-//! Anybody can disarm the fence, and a fence can arrive late. So the leader goes on checking the source
-//! in `Finished` and `Aborted`: see [`SourceWatch`].
+//! Anybody can disarm the alarm, and a delayed request can raise it after an abort. So the leader goes on
+//! checking the source in `Finished` and `Aborted`: see [`SourceWatch`].
 
 mod codec;
 mod sample;
@@ -72,7 +72,7 @@ impl Phase {
         Self::Finished,
     ];
 
-    /// As operators see it.
+    /// The name of the phase that is shown to operators.
     #[must_use]
     pub fn name(self) -> &'static str {
         ["loading", "following", "finishing", "releasing", "aborted", "finished"][self as usize]
@@ -100,7 +100,7 @@ pub struct Progress {
     pub after_release: Phase,
     /// How many steps were applied.
     pub steps: u64,
-    /// How often `finish` was asked for.
+    /// How many attempts the operator has started with `import finish`.
     pub attempts: u64,
     /// The source.
     pub origin: Origin,
@@ -167,7 +167,7 @@ pub enum Step {
     Compact(i64),
     /// All leases of the source, with their TTLs in seconds.
     Leases(Vec<(LeaseId, u64)>),
-    /// The source is fenced, and holds the same as this cluster.
+    /// Makes this cluster writable. The source is fenced, and holds the same data as this cluster.
     Switch {
         /// See [`Progress::pause_millis`].
         pause_millis: u64,

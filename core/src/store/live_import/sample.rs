@@ -12,7 +12,8 @@ use bytes::Bytes;
 use crate::store::v3::{Interval, Pair};
 use crate::store::{State, hash};
 
-/// How many of the newest revisions give keys to a sample, and how many keys each of them gives.
+/// A sample takes keys from this many of the newest revisions. The next constant limits the keys per
+/// revision.
 const REVISIONS: usize = 16;
 const KEYS_PER_REVISION: usize = 2;
 /// How many keys are taken from the start of the key space. Those are often old.
@@ -85,7 +86,7 @@ impl Lineage {
 }
 
 impl State {
-    /// Some keys at the current revision: those that were changed last, and the first ones.
+    /// Takes a sample at the current revision: the most recently changed keys, and the first in key order.
     pub(crate) fn import_sample(&self) -> Vec<Witness> {
         let (store, all) = (self.v3(), Interval::From(Bytes::from_static(&[0])));
         let newest = (store.compact_revision().max(1) + 1..=store.revision()).rev().take(REVISIONS);

@@ -79,7 +79,7 @@ impl Users {
         self.has_users
     }
 
-    /// Whether they come from a snapshot at this auth revision of the source.
+    /// Whether these users and roles were read from a snapshot that the source made at this auth revision.
     #[must_use]
     pub fn are_from_revision(&self, revision: u64) -> bool {
         // `FIRST_CHANGE` proves nothing if there are users, because `following` sets it without a snapshot.

@@ -1,5 +1,5 @@
-//! The part of an import's replicated state that needs format level 3: its random ID, and what the
-//! leader has seen of the source.
+//! An import's random ID, and what the leader has seen of the source. Both are replicated only from format
+//! level 3 on (the cluster-wide version of the data formats).
 //!
 //! A live import copies a running etcd cluster, the *source*. To finish, the leader *fences* the source with
 //! a CORRUPT alarm, which makes it reject writes. The *switch* then makes this cluster writable. The *watch*
@@ -21,7 +21,8 @@ use crate::store::{State, hash};
 pub struct SourceWatch {
     /// The import's random ID.
     pub id: u64,
-    /// The number of the last request to catch up with the source for linearizable reads.
+    /// A linearizable read during an import waits until the copy has caught up with the source. The requests
+    /// to catch up are numbered, and this is the newest number.
     pub reads_wanted: u64,
     /// The number of the last such request that was carried out.
     pub reads_served: u64,
@@ -54,7 +55,7 @@ pub struct Observation {
     pub revision: i64,
     /// The source's users could not be read, so nobody is known to have permission to read the copy.
     pub are_users_unknown: bool,
-    /// A cluster with the source's ID but another history has answered.
+    /// A cluster with the source's ID but different data has responded, so the source was wiped or restored.
     pub is_replaced: bool,
     /// The source has a CORRUPT alarm that is not this import's.
     pub has_other_fence: bool,
@@ -62,7 +63,8 @@ pub struct Observation {
     pub slipped_revisions: i64,
     /// The first few keys that were changed at the source after the switch.
     pub slipped_keys: Vec<Bytes>,
-    /// The first leases that were renewed at the source, and have not expired there.
+    /// Leases that clients have renewed at the source, and that have not expired there. A long list is cut
+    /// off.
     pub renewed_leases: Vec<LeaseId>,
     /// The number of watchers at the source, if its metrics can be read.
     pub watchers: Option<u64>,
@@ -130,7 +132,7 @@ impl Fences {
         hash::of_pair(self.seed, self.last)
     }
 
-    /// Whether an alarm with this member ID is one of them.
+    /// Whether the alarm with this member ID is one of this import's fences.
     #[must_use]
     pub fn contains(self, member_id: u64) -> bool {
         (self.first..=self.last).any(|attempt| hash::of_pair(self.seed, attempt) == member_id)
@@ -189,7 +191,7 @@ impl State {
         Some(used.filter_map(|(id, _)| self.imported_lease_ttl(id)).max().unwrap_or(0))
     }
 
-    /// The TTL of a lease that was not granted in this cluster.
+    /// The TTL of a lease, if it was imported from the source rather than granted in this cluster.
     pub(crate) fn imported_lease_ttl(&self, id: LeaseId) -> Option<u64> {
         let lease = self.v3().lease(id)?;
         (lease.granted_at == Import::GRANTED_AT).then_some(lease.ttl)

@@ -43,7 +43,8 @@ pub(in crate::store) struct ClusterMetadata {
     /// The parent history. Stored in a checkpoint chunk of its own, from level 3 on. Not part of the state
     /// hash.
     pub(in crate::store) lineage: Option<Lineage>,
-    /// Stored like the lineage.
+    /// Where the cluster is backed up. Like `lineage`, it has its own chunk from level 3 on, and is not
+    /// hashed.
     pub(in crate::store) backup: Option<Box<backup_record::Record>>,
     /// The incarnation in which each member last published its name and client URLs. Not hashed, because
     /// checkpoints of earlier versions lack it.
@@ -52,19 +53,20 @@ pub(in crate::store) struct ClusterMetadata {
     /// Stored in a checkpoint chunk of its own, unless it is empty.
     pub(in crate::store) client_limits: ClientLimits,
     pub(in crate::store) auth: Rc<Auth>,
-    /// No part of the hash.
+    /// The names of the users who have written to the v3 store. Not part of the state hash.
     pub(in crate::store) authors: Rc<Authors>,
     pub(in crate::store) downgrade: Downgrade,
     /// Stored in a checkpoint chunk of its own, and only above level 1.
     pub(in crate::store) level: Level,
-    /// Stored with the level. No part of the hash.
+    /// Whether the v2 API is off by default. Stored in the chunk of `level`, and not part of the state hash.
     pub(in crate::store) is_v2_closed: bool,
-    /// Stored in a checkpoint chunk of its own.
+    /// The progress of copying a running etcd cluster into this one. Stored in a checkpoint chunk of its own.
     pub(in crate::store) live_import: Option<Progress>,
     /// What the leader has seen of the etcd cluster that `live_import` copies. A restore drops it, so that a
     /// restored cluster never blocks writes to that etcd.
     pub(in crate::store) source_watch: Option<Rc<SourceWatch>>,
-    /// Stored in a checkpoint chunk of its own, from level 4 on. No part of the hash.
+    /// One checksum per Raft term, which identifies the log that led to this state. Stored in a checkpoint
+    /// chunk of its own, from level 4 on. Not part of the state hash.
     pub(in crate::store) term_marks: TermMarks,
 }
 

@@ -1,4 +1,6 @@
 //! The results of applying a command.
+//!
+//! A long operation runs in *slices*: short steps, between which the event loop does other work.
 
 use alloc::boxed::Box;
 use alloc::rc::Rc;

@@ -19,7 +19,8 @@ impl State {
         self.metadata.cluster_key = None;
     }
 
-    /// The point that this state was restored or forced from. It is known before the history has an ID.
+    /// The point in the parent history at which a restore or `--force-new-cluster` began this one. It is
+    /// available even before the new history has an ID.
     #[must_use]
     pub fn parent(&self) -> Option<Fork> {
         self.metadata.lineage.map(|lineage| lineage.parent)

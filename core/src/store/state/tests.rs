@@ -231,7 +231,7 @@ fn a_v3_write_is_judged_where_it_stands_in_the_log() {
     }
 }
 
-/// Anything that both APIs can change is authorized by only one of them at a time.
+/// Anything that both the v2 and the v3 API can change is authorized by only one API's users at a time.
 #[test]
 fn nobody_gets_round_the_users_of_one_api_by_the_other() {
     use v2::auth::{Change as Rule, ChangeError};
@@ -292,8 +292,8 @@ fn a_write_that_leases_decide_waits_for_removals() {
     assert!(matches!(outcome, Outcome::V3(Ok(_))), "it has no keys of others any more");
 }
 
-/// If the state used the highest stamp it had seen, one stamp far in the future would stop all expiry until
-/// then. Keeping the stamps right is the leader's job.
+/// Expiry follows the leader's timestamp in each command, even if it goes back. If the state used the highest
+/// timestamp so far, one far in the future would stop all expiry until then.
 #[test]
 fn a_time_to_live_counts_from_the_stamp_of_its_own_command() {
     let mut log = Log::new(10);

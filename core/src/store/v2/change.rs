@@ -197,7 +197,8 @@ impl<'a> Change<'a> {
 
     fn delete_if(&mut self, path: &Path, condition: &Condition) -> Result<Rc<Event>, Error> {
         let (parent, node) = match self.store.tree.walk(path) {
-            // The only write that etcd does not check for the root; it fails as on any directory.
+            // Unlike for other writes, etcd does not report "root is read only" here. A compare-and-delete of
+            // the root fails as on any other directory.
             Walk::Root => return Err(self.store.error(ErrorKind::NotFile, b"")),
             walk => self.found(path, walk)?,
         };

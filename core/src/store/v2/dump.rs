@@ -37,7 +37,8 @@ impl Dump {
         let hold = store.tree.hold()?;
         let mut head = Vec::from([VERSION]);
         head.put_u64(store.hash());
-        // The loader requires the history to end at the store's index, so write one empty slot.
+        // The loader requires the event history, which has one slot per index, to end at the store's index.
+        // So write one slot without an event.
         let slots = (store.index > 0).then_some((store.index, None)).into_iter().collect();
         let mut cursor = Cursor::new(store.index, store.tree.last_directory(), &store.auth, slots);
         while cursor.next_item(&mut head) {}

@@ -60,7 +60,7 @@ impl History {
         self.end() == other.end() && pairs.all(|(mine, theirs)| mine == theirs)
     }
 
-    /// How many of its indexes were taken without a visible node.
+    /// The number of empty slots: the indexes in the window that changed no visible node.
     pub(super) fn empty_slots(&self) -> u64 {
         self.slots.iter().filter(|slot| slot.is_none()).count() as u64
     }

@@ -170,7 +170,8 @@ impl Store {
         }
     }
 
-    /// Takes an index for a change that has no visible node. Returns it.
+    /// Advances the index for a change that affects no key, such as a membership change. Returns the new
+    /// index.
     pub fn touch(&mut self) -> u64 {
         self.index += 1;
         self.history.push(self.index, None);

@@ -1,4 +1,4 @@
-//! Tests the rules of `etcd-v2.md` row by row, and compares the store with a naive model.
+//! Tests the v2 store against etcd's behavior, rule by rule, and compares it with a naive model.
 
 mod authorization;
 mod listing;
@@ -167,8 +167,10 @@ fn load(items: Vec<u8>) -> Store {
     store
 }
 
-/// An imported store has an empty history slot at its index. If the key with that modified index is
-/// overwritten, its previous value must not refer to the slot, or the checkpoint cannot be loaded.
+/// A checkpoint can store an event's previous value as a reference to the event that wrote it. An imported
+/// store has no event at its last index, only an empty history slot.
+///
+/// If the key written at that index is overwritten, a reference would make the checkpoint unloadable.
 #[test]
 fn a_key_that_was_written_last_before_an_import_and_again_is_read_back() {
     let entry = Entry {

@@ -1,4 +1,5 @@
-//! Takes over another store's keys under their own revisions, for a live import and a restore.
+//! Copies another store's keys and preserves their revisions, for a restore or for an import from a running
+//! etcd cluster.
 //!
 //! The store starts empty at a compacted revision, gets the *base* (the keys that were alive then),
 //! and then every later revision in order.
@@ -18,7 +19,8 @@ use super::pins::Pins;
 use super::record::{Fields, PLACEHOLDER_VERSION};
 use super::{Authorship, Blocks, Import, Lease, LeaseId, Record, Revision, Store};
 
-/// The TTL of a lease that is only known from a key: etcd's maximum, in seconds.
+/// The TTL for a lease that a copied key refers to, but whose real TTL is unknown: etcd's maximum, in
+/// seconds.
 const UNKNOWN_TTL: u64 = 9_000_000_000;
 
 /// A change of one key, as etcd's file and its watches give it. Unlike a [`Record`] it can be sent to
@@ -180,7 +182,8 @@ impl Store {
             if revision[0].mod_revision != self.revision() + 1 {
                 return Err("a revision is missing");
             }
-            // Deletions in key order are one removal here, as they are when a client deletes a range.
+            // Store consecutive deletions of ascending keys as one delete operation, like a client's range
+            // delete.
             let joins = |a: &Pair, b: &Pair| a.version == 0 && b.version == 0 && a.key < b.key;
             for run in revision.chunk_by(joins) {
                 match run {

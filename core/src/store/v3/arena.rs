@@ -31,7 +31,7 @@ const LIVE_PER_DEAD_ADOPTED: usize = 32;
 #[derive(Clone, Copy, Debug)]
 struct Sizes {
     block: usize,
-    /// Records up to this size are not worth a separate header.
+    /// Records up to this size stay out of blocks, because a record in a block needs a separate header.
     inline_max: usize,
     /// Records above this size could leave too much of a block unused.
     packed_max: usize,
@@ -50,7 +50,7 @@ impl Sizes {
     }
 }
 
-/// The bookkeeping of a block. Only its records keep its memory.
+/// The bookkeeping of a block. It does not own the block's memory, which is freed with the last record.
 #[derive(Debug, Default)]
 struct Block {
     usage: Rc<Usage>,
@@ -118,7 +118,8 @@ struct Adopted {
 pub(super) struct Arena {
     sizes: Sizes,
     fresh: Open,
-    /// Survivors tend to survive again, so they are kept apart from new records.
+    /// The block for records that are moved out of sparse blocks. They are likely to survive the next
+    /// compaction too, so they are kept apart from new records.
     survivors: Open,
     adopted: Adopted,
     full: Vec<Block>,
@@ -154,7 +155,7 @@ impl Arena {
         self.sizes.block
     }
 
-    /// Copies a version. The record must be added to the history, or released.
+    /// Copies a version of a key into a new record. The caller must add that to the history, or release it.
     pub(super) fn store(&mut self, fields: &Fields<'_>) -> Record {
         let bytes = fields.encoded_bytes();
         if bytes <= self.sizes.inline_max || bytes > self.sizes.packed_max {
@@ -219,7 +220,8 @@ impl Arena {
         self.sparse.last().is_some_and(|it| it.dead() > it.live() || !self.waits_for_readers())
     }
 
-    /// While readers keep the old blocks, a move takes memory instead of freeing it.
+    /// Whether readers keep so many emptied blocks alive that relocation should pause. Until they drop those
+    /// blocks, moving records takes memory instead of freeing it.
     pub(super) fn waits_for_readers(&self) -> bool {
         self.held_bytes >= HELD_BLOCKS_BYTES_MAX
     }

@@ -38,7 +38,8 @@ impl<T> Blocks<T> {
         if self.open.len() == BLOCK_ENTRIES {
             self.full.push(Rc::new(core::mem::take(&mut self.open)));
         } else if self.open.capacity() == 0 {
-            // Most deletions and reads have one key.
+            // Allocate room for one entry only, because most lists hold the single key of a deletion or a
+            // read.
             self.open.reserve_exact(1);
         }
         self.open.push(entry);
@@ -98,8 +99,8 @@ impl<T> Blocks<T> {
         })
     }
 
-    /// Drops the last entry, and the handles of any shared blocks that this exposes. Returns whether there
-    /// was an entry.
+    /// Drops the last entry, and returns whether there was one. Shared blocks that are then at the end of the
+    /// list are removed whole, which only drops a handle.
     pub(super) fn pop(&mut self) -> bool {
         let was_there = self.open.pop().is_some();
         while self.open.is_empty()

@@ -93,7 +93,8 @@ impl Store {
                     *visits -= 1;
                     continue;
                 };
-                // The prefix is not sent, but it counts, because it is compared and copied for each row.
+                // The whole key counts towards the page size. Its prefix is not sent to the client, but is
+                // compared and copied for each row.
                 bytes += key.len();
                 *visits = visits.saturating_sub(1 + key.len() / BYTES_OF_A_VISIT);
                 if let Some(end) = key.get(prefix.len() + 1..).and_then(|rest| finder.find(rest)) {

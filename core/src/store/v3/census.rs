@@ -42,7 +42,8 @@ struct Operations {
 pub(in crate::store) struct Census {
     compact_revision: i64,
     pages: BTreeMap<i64, Box<Page>>,
-    /// Removals, and puts by later operations. Neighbors in a transaction share an entry.
+    /// Removals, and puts that are not the first operation of their revision. Up to 32 consecutive operations
+    /// of a transaction share an entry.
     others: BTreeMap<Revision, Operations>,
     revisions: i64,
 }
@@ -51,7 +52,7 @@ impl Census {
     /// Creates an empty census for a store that was compacted to this revision.
     pub(super) fn new(compact_revision: i64) -> Self {
         let (pages, others) = (BTreeMap::new(), BTreeMap::new());
-        // The first revision is that of an empty store.
+        // Revision 1 is that of an empty store, so no change is expected for it.
         Self { compact_revision: compact_revision.max(1), pages, others, revisions: 0 }
     }
 

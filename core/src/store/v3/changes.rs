@@ -3,6 +3,9 @@
 //! A watcher is a cursor: an interval, and the next revision that it has not seen. The changes of a single
 //! key are found through the key index, however old they are. Those of a range are found by scanning the
 //! history. A revision is visible to watchers once it and all earlier ones are complete.
+//!
+//! A *removal* is one operation that deletes keys. A large one finishes in the background, and its revision
+//! is not *complete* until then.
 
 use core::ops::Range;
 
@@ -95,7 +98,8 @@ impl Store {
     #[must_use]
     pub fn first_unread(&self, interval: &Interval, from: i64) -> Option<i64> {
         let shown = self.shown_revision();
-        // Most hits are exact, and the newest revisions are still in the CPU's cache.
+        // Try revision `from` first: it usually has the change, and is recent enough to be in the CPU's
+        // cache.
         let is_exact = || {
             let mut slots = self.content.history.slots_of(from).take(QUICK_SLOTS_MAX);
             slots.any(|slot| has_change(slot, interval))
@@ -108,7 +112,7 @@ impl Store {
         (next <= shown).then_some(next)
     }
 
-    /// A change of a key in the first revision that has one, from `from` on.
+    /// The position of a change of `key` in the first revision at or after `from` that changes that key.
     fn change_of(&self, key: &[u8], from: i64) -> Option<Revision> {
         // Keys deleted at the compacted revision may be gone from the index, so look in the history first.
         if from == self.content.compaction.target()

@@ -29,7 +29,7 @@ impl KeyCount {
         Self { count: 1, key_bytes: record.key().len() }
     }
 
-    /// Counts only a version that a client wrote.
+    /// Counts one history slot: one record if it is a version that a client wrote, and otherwise nothing.
     pub(super) fn of_slot(slot: &Slot) -> Self {
         match slot {
             Slot::Put(record) if record.is_real() => Self::of(record),
@@ -37,7 +37,8 @@ impl KeyCount {
         }
     }
 
-    /// A placeholder copies its key, and the allocator rounds that up by as much as a quarter.
+    /// The memory to delete these records. Each may need a placeholder with a copy of its key, which the
+    /// allocator rounds up by as much as a quarter.
     fn deletion_bytes(self) -> u64 {
         self.count as u64 * KEY_BYTES + (self.key_bytes + self.key_bytes / 4) as u64
     }

@@ -30,7 +30,8 @@ use crate::plant::Bug;
 use crate::store::WorkId;
 use crate::store::fragmentation::BYTES_PER_KEY;
 
-/// The cost of dropping a value, in keys of the slice budget. It takes a search and an allocation.
+/// Dropping a value takes a search and an allocation, so it counts as this many visited keys in a sweep's
+/// budget.
 const DROP_KEYS: usize = 4;
 
 /// The progress of sweeping.
@@ -45,7 +46,7 @@ pub(super) struct Compaction {
     drops_values: bool,
     /// The last sweep ran without `drops_values` and may have kept deleted values, so it has to be repeated.
     repeats: bool,
-    /// A watcher may have read packed keys, which fills their cache.
+    /// A watcher may have read packed keys. That creates temporary records, which are cached until cleared.
     was_read: AssertUnwindSafe<Cell<bool>>,
     /// The physical compactions that wait for the sweep: revision, work ID and response.
     waiting: Vec<(i64, WorkId, Answer)>,
@@ -93,7 +94,7 @@ impl Compaction {
         }
     }
 
-    /// From now on values are dropped that were deleted at the compacted revision.
+    /// Makes sweeps drop the values of keys that were deleted at the compacted revision, from now on.
     pub(super) fn drop_deleted_values(&mut self, history: &History) {
         if !self.drops_values && !Bug::KeptValues.is_planted() {
             self.drops_values = true;

@@ -16,7 +16,7 @@ use super::{Compare, CompareResult, CompareTarget, Record, Revision};
 const ZONE_KEYS: usize = if cfg!(test) { 2 } else { 2_048 };
 /// Longer values are left out of zones, because comparing them with each other would take too long.
 const VALUE_BYTES_MAX: usize = 4 << 10;
-/// The cost of skipping a zone, in keys of the slice budget. The walk has to seek again.
+/// Skipping a zone takes a new seek in the key index, so it counts as visiting this many keys.
 const SKIP_KEYS: usize = 8;
 
 /// The zone map that the conditions of one transaction share, since they all read the same state. It is keyed

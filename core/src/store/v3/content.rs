@@ -271,7 +271,8 @@ impl Content {
     }
 }
 
-/// What a removal borrows to delete single keys. The removal is not in `removals` meanwhile.
+/// The parts of `Content` that a removal borrows to delete its keys one by one. Meanwhile that removal is not
+/// in `removals`.
 struct Ending<'a> {
     place: Revision,
     history: &'a History,
@@ -289,7 +290,8 @@ impl Ending<'_> {
         self.removals.first().map_or(main, |place| place.main.min(main))
     }
 
-    /// Makes the key's tombstone, if the removal finds it alive. `key` is any version of it.
+    /// Writes a key's tombstone, if the key is alive at the removal's place. `key` may be any version of that
+    /// key.
     fn end(&mut self, key: &Record, mut changes: Changes<'_>) {
         let place = self.place;
         let Some(newest) = changes.newest_at(place) else { return };

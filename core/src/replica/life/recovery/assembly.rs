@@ -1,4 +1,7 @@
 //! The last step of a recovery: from the state and the log that were read to a replica.
+//!
+//! A *checkpoint* is a Raft snapshot on disk. A *restored* member begins with one that was made from a
+//! backup.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -28,18 +31,20 @@ pub(crate) struct Parts {
     pub(crate) applied: Position,
     pub(crate) published: Option<Published>,
     pub(crate) superseded: Vec<File>,
-    /// None once the log holds a command that this member has proposed from this data directory.
+    /// The range of this member's starts on this data directory. None once the log holds a command that the
+    /// member proposed in one of them.
     pub(crate) life: Option<Life>,
     pub(crate) beginning: Beginning,
-    /// A self-repair is not complete.
+    /// The member has moved damaged files away, and has not yet fetched all its data from the leader.
     pub(crate) is_repairing: bool,
     pub(crate) tenure: Tenure,
 }
 
 impl Recovery {
-    /// This member's upgrade record (`Tenure`) from the `mark` file, or an initial one.
+    /// How long this member has run this version, and whether an older version has run in its cluster.
     ///
-    /// That file is written soon after the first start, so without it no version has run here for long.
+    /// The `mark` file stores that, and is written soon after the first start. So if the file is missing, no
+    /// version has run here for long, and the running time starts at zero.
     fn tenure(&self, has_checkpoint: bool) -> Tenure {
         let provenance = match (self.remembered, &self.origin) {
             (Some(note), _) => return note.tenure.unwrap_or_default(),

@@ -90,7 +90,8 @@ impl From<wal::RecoveryError> for RecoveryError {
 }
 
 impl RecoveryError {
-    /// A restored member has no log yet, and its checkpoint has this damage or is missing.
+    /// The error for a member that was restored from a backup and has no log yet, if its checkpoint has
+    /// `damage` or, with None, is missing.
     pub(super) fn without_restored_state(damage: Option<Damage>) -> Self {
         let missing =
             Damage { file: RESTORED, offset: 0, reason: "it is missing", is_garbled: false };

@@ -26,7 +26,8 @@ pub struct Former {
     pub membership: Membership,
     /// Its history, if it has one.
     pub history: Option<HistoryId>,
-    /// The history that generated its cluster key. It differs from `history` after a forced start.
+    /// The history in which the cluster key (the secret that authenticates members) was generated. A forced
+    /// start keeps the key, so after one this differs from `history`.
     pub root: Option<HistoryId>,
     /// The member could also start without being forced.
     pub is_intact: bool,
@@ -39,7 +40,8 @@ impl Former {
         Self { member, membership: state.membership().clone(), history, root, is_intact }
     }
 
-    /// Recovers the member without writing anything. None if not even a forced start could.
+    /// Runs the member's recovery without writing anything. None if even a forced start would fail on these
+    /// files.
     pub fn read(
         options: &Options,
         found: &[Found],

@@ -3,15 +3,16 @@
 //! The `mark` file records the newest durable WAL record, and the preallocated (*prepared*) segment lengths.
 //! The `origin` file records how the data directory was initialized.
 //!
-//! It keeps its identity, term and vote, and fetches everything else from the leader, like a member
+//! The member keeps its identity, term and vote, and fetches everything else from the leader, like a member
 //! that joins. That is safe only if:
 //!
 //! - the `mark` file names the member, and says that the other voters are a quorum;
 //! - the newest WAL record is intact, is no older than the mark, and no segment that could hold a newer
 //!   one is truncated. Otherwise the member could vote twice in a term.
 //!
-//! The `repair` file is written first and removed last. A start that finds it repeats the steps
-//! between them. From then on the `origin` file tells every start that the data is incomplete.
+//! A repair first writes the `repair` file, then replaces the damaged files, and then removes that file. A
+//! start that finds it repeats the replacement. Afterwards the `origin` file tells every start that the data
+//! is incomplete.
 //!
 //! The damaged files are *set aside* (moved to `set-aside/`), the `mark` file last. So if a repeated start
 //! finds no `mark`, the remaining data files were created by the repair itself, and can be deleted.
@@ -29,7 +30,7 @@ use crate::replica::life::origin::{Bootstrap, Origin, publish};
 use crate::replica::storage::mark::Remembered;
 use crate::wal::{self, Found, Survey, Surveyed, Wal};
 
-/// The obstacle when too many states are set aside already.
+/// The reason for refusing a repair when `set-aside/` already holds the maximum number of states.
 pub(super) const AT_LIMIT: &str = "the limit of set-aside states is reached. Export those that you \
                                    need, delete or move away at least one, and start again";
 
@@ -106,7 +107,7 @@ pub(crate) fn truncations(
 ) -> impl Iterator<Item = (wal::Extent, Option<u64>)> {
     note.prepared().filter_map(|prepared| {
         let file = found.iter().find(|found| found.file == File::Segment(prepared.segment));
-        // Old segments are removed, but only while a newer one exists.
+        // A missing segment is no damage if a newer one exists, because old segments are removed routinely.
         let is_newer = |it: &Found| matches!(it.file, File::Segment(n) if n > prepared.segment);
         let is_whole =
             file.map_or_else(|| found.iter().any(is_newer), |it| it.length >= prepared.length);

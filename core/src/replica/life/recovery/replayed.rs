@@ -29,7 +29,8 @@ pub(super) struct Replayed {
     pub(super) superseded: Vec<File>,
     /// The newest committed entries, for followers that lag a little.
     pub(super) recent: Recent,
-    /// None once the replay has found a command that this member has proposed from this data directory.
+    /// The range of this member's starts on this data directory. None once the replay has found a command
+    /// that the member proposed in one of them.
     pub(super) life: Option<Life>,
 }
 
@@ -74,8 +75,10 @@ impl Replayed {
 }
 
 impl Replica {
-    /// The state of a member that was just recovered, after every entry in its log, and the last
-    /// entry. The commit index on disk lags, so the end of the log can hold acknowledged writes.
+    /// Applies the rest of a just recovered member's log, and returns the state and the last entry's
+    /// position.
+    ///
+    /// That includes entries after the commit index on disk, which lags, so they can be acknowledged writes.
     ///
     /// # Errors
     /// If an entry needs a newer version.

@@ -174,7 +174,7 @@ impl Auth {
         }
     }
 
-    /// Whether users, roles and members may be changed, and users and roles be read.
+    /// Whether the caller may read and change users and roles, and change the membership.
     #[must_use]
     pub fn permits_administration(&self, caller: &Caller) -> bool {
         !self.enabled

@@ -135,7 +135,7 @@ fn granting_and_revoking_keep_lists_sorted() {
     assert_eq!(auth.role("r"), Some(lists(&["/a*", "/b"], &["/w"])), "a refusal changes nothing");
 }
 
-/// Patterns are compared with the key as it was given.
+/// Patterns are compared with the key as the client sent it, including any trailing slash.
 #[test]
 fn patterns_cover_prefixes_or_one_key() {
     let rows: [(&str, &str, bool, bool, bool); 19] = [
@@ -238,7 +238,7 @@ fn a_digest_is_none_before_the_first_change_and_depends_on_all_of_it() {
     }
 }
 
-/// A checkpoint that predates v2 auth equals that of a store without users.
+/// If auth was never changed, a checkpoint has no auth records, like one written before v2 auth existed.
 #[test]
 fn a_store_without_changes_has_no_records() {
     assert_eq!(record::all(&Auth::default()).count(), 0);

@@ -1,4 +1,7 @@
 //! Large reads, which are streamed while the store accepts writes.
+//!
+//! Such a read is a *listing*. A *preimage* is the old version of a changed node, which the store keeps so
+//! that a listing sees the tree as it was when the listing began.
 
 use proptest::prelude::*;
 

@@ -14,9 +14,9 @@ pub(in crate::store::v2) struct Builder {
     tree: Tree,
     /// The last node's directory and its path. Cached because a directory's entries are consecutive.
     current: (DirectoryId, Path),
-    /// The directory that was added last, which is often the next one in a deep tree.
+    /// The directory that was added last, and its path. In a deep tree it is often the next node's parent.
     opened: (DirectoryId, Path),
-    /// Only the last node is kept.
+    /// Set by `forgetting`: each added node is dropped when the next one is added.
     forgets: bool,
 }
 
@@ -30,7 +30,8 @@ impl Builder {
         Self { nodes: Vec::new(), tree, current, opened, forgets: false }
     }
 
-    /// Makes the builder keep only the totals and the directories, which is enough to verify a checkpoint.
+    /// Makes the builder keep only the directories and the totals (hash and size of all nodes), which is
+    /// enough to verify a checkpoint.
     pub(in crate::store::v2) fn forgetting(self) -> Self {
         Self { forgets: true, ..self }
     }

@@ -28,7 +28,7 @@ impl Way {
         Self { state: SEED, bytes: 0 }
     }
 
-    /// Digests a path that begins with the one before.
+    /// Hashes a path. The path of the previous call must be a prefix of it.
     pub(super) fn go_on(&mut self, path: &[u8]) -> u64 {
         let (words, rest) = path[self.bytes..].as_chunks::<8>();
         self.state = feed_words(self.state, words);

@@ -198,8 +198,8 @@ impl Tree {
 
     /// Makes a node where a walk found none, and the directories missing above it.
     ///
-    /// `reached` and `end` are where the walk ended. A node that is a directory is given its
-    /// number here.
+    /// `reached` and `end` are the fields of the walk's `Walk::Missing`. A new directory is given its number
+    /// here.
     pub(super) fn create(
         &mut self,
         path: &Path,
@@ -325,7 +325,8 @@ impl Tree {
 
     /// Takes a point-in-time view for a snapshot. Returns None while a removed directory is being freed.
     ///
-    /// Such nodes are dropped without saving their old versions, so two passes over the view could differ.
+    /// That directory's nodes are dropped without saving their old versions. A snapshot reads the view twice,
+    /// and could get different nodes each time.
     pub(super) fn hold(&self) -> Option<Hold> {
         (!self.has_detached()).then(|| self.past.hold())
     }

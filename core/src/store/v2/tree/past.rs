@@ -188,7 +188,8 @@ impl Past {
         while self.holds.get_mut().pop_front_if(|it| total_bytes > it.total_bytes_max).is_some() {
             self.find_unwanted();
         }
-        // Holds have a lower limit, so any excess is due to a listing that is older than all of them.
+        // Holds have a lower limit than this one, so the excess is kept for a listing that is older than
+        // every hold. Unpinning the oldest listings is therefore enough.
         while self.bytes > V2_PREIMAGES_BYTES_MAX {
             self.give_up_oldest_listing();
         }

@@ -1,4 +1,5 @@
-//! What each user's roles cover together, so that a check is one search however many roles there are.
+//! Caches each user's *coverage*: the merged key ranges (*spans*) of all the user's roles. A permission check
+//! is then one search, however many roles there are.
 
 use alloc::collections::BTreeMap;
 use alloc::rc::Rc;

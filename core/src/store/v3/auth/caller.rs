@@ -6,7 +6,8 @@ use bytes::Bytes;
 
 use crate::codec::{Reader, Write};
 
-/// The first byte of an encoded caller. A v2 claim uses the same field and starts with a smaller byte.
+/// The first byte of an encoded caller. A v2 caller (a *claim*) is stored in the same field of a command, and
+/// starts with a smaller byte.
 const MEMBER: u8 = 16;
 const NOBODY: u8 = 32;
 const USER: u8 = 48;
