@@ -230,7 +230,7 @@ pub struct Response {
     pub forwarded: Option<Box<Headers>>,
     /// The body, or the way in which it will be produced.
     pub body: Body,
-    /// Behind the body; HTTP/2 only. gRPC's status travels here.
+    /// Fields that are sent after the body, in HTTP/2 only. They carry gRPC's status.
     pub trailers: Vec<(&'static str, Bytes)>,
 }
 
@@ -443,8 +443,8 @@ pub trait Protocol {
     /// Answers a stream: once, and not after [`Event::Cancelled`].
     fn respond(&mut self, now: Now, stream: StreamId, response: Response);
 
-    /// The next [`Body::Pulled`] that has room, and for about how many bytes. Once it has been
-    /// given data, the other streams come first.
+    /// The next stream whose [`Body::Pulled`] can take more data, and about how many bytes. A stream that is
+    /// given data moves to the back of the queue.
     fn next_pull(&mut self) -> Option<(StreamId, usize)>;
 
     /// Suspends a [`Body::Pulled`] that has no data now. [`Self::next_pull`] skips it until

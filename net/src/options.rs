@@ -26,7 +26,7 @@ pub struct Options {
     pub cors: Vec<String>,
     /// `--host-whitelist`; empty allows all.
     pub host_whitelist: Vec<String>,
-    /// The number of this start of the member. The replica must be given the same one.
+    /// A number that increases with each start of the member. `Replica` must be given the same one.
     pub incarnation: Incarnation,
     /// The maximum number of connections; further ones are closed. It must leave some file
     /// descriptors for the data directory.

@@ -58,7 +58,7 @@ impl Instance {
 }
 
 impl Directory {
-    /// An empty one, for the catalog at this prefix.
+    /// An empty directory for the catalog whose key prefix is `root`.
     #[must_use]
     pub fn new(root: &str) -> Self {
         Self { root: root.into(), health_root: health_key(root), services: BTreeMap::new() }
@@ -100,7 +100,7 @@ impl Directory {
         self.services.entry(name.to_owned()).or_default().entry(address).or_default()
     }
 
-    /// Removes the services. Each has at least one instance.
+    /// Removes and returns all services, by name. Each has at least one instance.
     pub fn take_services(&mut self) -> BTreeMap<String, BTreeMap<Address, Instance>> {
         std::mem::take(&mut self.services)
     }

@@ -49,8 +49,10 @@ impl Keys {
         Ok(Self { drain: format!("{status}{DRAIN_SUFFIX}"), record, status })
     }
 
-    /// Whether the HTTP API has granted this lease for the instance. No process watches the drain key
-    /// then, so `drain` and `resume` move the instance between its record and its status.
+    /// Whether the HTTP API has granted this lease for the instance.
+    ///
+    /// Such an instance has no process that watches its drain key. So the `drain` command itself replaces the
+    /// record with a status, and `resume` does the reverse.
     #[must_use]
     pub fn is_http_lease(&self, lease: i64) -> bool {
         crate::lease_tag::is_lease_of(self.record.as_bytes(), lease)

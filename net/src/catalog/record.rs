@@ -1,4 +1,5 @@
-//! The record of an instance, which both CoreDNS and etcd's gRPC resolver read.
+//! The *record* of a service instance: the value that lists its address in the service catalog. Both CoreDNS
+//! and etcd's gRPC resolver read it.
 //!
 //! Anybody who may write to the prefix can store anything there. Names and addresses that pass this module
 //! are safe to write into a configuration file without quoting.

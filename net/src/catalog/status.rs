@@ -48,7 +48,7 @@ pub struct Status {
     pub state: State,
     /// One short line, which may be empty.
     pub reason: String,
-    /// What its record would have.
+    /// The metadata that the instance's record would have if the instance were listed.
     pub metadata: Metadata,
 }
 

@@ -22,7 +22,7 @@ use crate::machine::ConnectionId;
 pub(super) const LITTLE_BYTES: usize = 16 << 10;
 /// The minimum allowance of a connection, however many there are.
 const ROOM_MIN: usize = 64 << 10;
-/// A connection makes progress when it has transferred its buffered size divided by this.
+/// A connection counts as making progress once it has transferred 1/16 as many bytes as it buffers.
 const MOVES_PART: usize = 16;
 /// How long a connection that makes no progress may keep others waiting.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -30,7 +30,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const PATIENCE_BEYOND: Duration = Duration::from_millis(250);
 /// How often the budget checks for connections that make no progress.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
-/// How many waiting connections get a new allowance in one turn.
+/// How many waiting connections get a new allowance in one event-loop iteration.
 const SERVED_PER_TURN: usize = 64;
 
 /// Tracks how many bytes the connections buffer.

@@ -1,5 +1,8 @@
 //! One client connection: its protocol, once detected, and its open calls. Its owner, a member or a proxy,
 //! defines the type of a call.
+//!
+//! A *call* is a client's RPC or HTTP request. The *driver* does the socket I/O. All connections share a
+//! memory *budget*, and a connection's *room* is the number of bytes that the budget lets it buffer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,11 +36,12 @@ pub(crate) struct Connection<C> {
     pub(crate) half_closed: bool,
     /// The driver was told to stop reading.
     pub(super) paused: bool,
-    /// It is in `Clients::ready`.
+    /// The connection is in `Clients::ready`, because it has unprocessed events or input.
     pub(super) queued: bool,
-    /// It is in `Clients::pullable`.
+    /// The connection is in `Clients::pullable`: it has room for more of a response that is produced on
+    /// demand.
     pub(crate) pullable: bool,
-    /// It is in `Clients::writable`.
+    /// The connection is in `Clients::writable`, because the driver has yet to be told of its output.
     pub(super) writable: bool,
     /// The driver was told to close it: only its output matters.
     pub(crate) closing: bool,

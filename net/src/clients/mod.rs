@@ -34,7 +34,7 @@ const EVENT_WORK: usize = 256;
 /// How much work left over from earlier turns one turn does. This spreads a burst from many
 /// connections over several turns.
 const LEFT_OVER_WORK_MAX: usize = 256 << 10;
-/// The fixed cost of resuming one such connection.
+/// The fixed cost of resuming one connection that has work left over.
 const LEFT_OVER_WORK_MIN: usize = 2 << 10;
 
 /// All connections of clients; `C` is what the machine keeps of a call.
@@ -49,7 +49,8 @@ pub(crate) struct Clients<C> {
     pub(crate) pullable: VecDeque<ConnectionId>,
     /// Connections with output that has not been reported to the driver.
     writable: Vec<ConnectionId>,
-    /// The connection whose events `advance` is processing. It is settled once, afterwards.
+    /// The connection whose events `advance` is processing. `settle` runs for it once at the end, instead of
+    /// after each event.
     pub(crate) advancing: Option<ConnectionId>,
     pub(crate) timers: BTreeSet<(Instant, ConnectionId)>,
 }
@@ -73,8 +74,8 @@ impl<C> Clients<C> {
         self.connections.insert(id, connection);
     }
 
-    /// Up to what buffer size data may be pushed to a connection. The rest of the output limit is
-    /// left for the last piece.
+    /// Streamed data may be added to a connection while it buffers no more than this. The value is below the
+    /// output limit, because the last addition may overshoot it.
     pub(crate) fn pushed_bytes_max(&self) -> usize {
         if self.budget.is_exceeded() { LITTLE_BYTES } else { self.limits.output_bytes / 4 * 3 }
     }

@@ -31,7 +31,8 @@ pub(super) struct Account {
     /// The call has been checked against its client's limits. A call that makes several requests to the
     /// replica, such as Lock, is checked only once.
     pub(super) is_admitted: bool,
-    /// The call uses Quorra's HTTP API (`/kv`, `/services`), where one request can make several v3 calls.
+    /// The call uses Quorra's HTTP API (`/kv`, `/services`), where one HTTP request can make several v3
+    /// requests.
     pub(super) is_http_api: bool,
     /// The response is a list of keys that is produced while it is sent.
     pub(super) streams_keys: bool,

@@ -91,7 +91,8 @@ impl Host {
             }
         }
         if is_direct {
-            // Otherwise a limit that is set later could delay, and so reorder, this call's next requests.
+            // Mark the call as admitted although no limit applied. Otherwise a limit that is set later could
+            // delay, and so reorder, this call's next requests.
             call.account.is_admitted |=
                 matches!(request.asked(), Request::Write(_) | Request::Read(Read::V3Range { .. }));
             return self.pass_to_replica(now, id, request, is_half_closed);
@@ -259,8 +260,8 @@ impl Host {
         }
     }
 
-    /// Tells the replica the client of each new request that needs several event-loop iterations, so that it
-    /// can divide its time equally between clients.
+    /// Some requests need several event-loop iterations. This tells the replica which client has sent each
+    /// new one, so that the replica can divide its time equally between clients.
     pub(super) fn share_work(&mut self, now: Now) {
         for id in self.replica.take_new_work() {
             if let Some((call, connection, security, address)) =

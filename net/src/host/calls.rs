@@ -107,8 +107,8 @@ impl Host {
         if let (Some((record, _)), Some(keys)) = (&mut audited, &browsed) {
             record.add(Operation::Browse(keys), None);
         }
-        // Not `/raft/probing`: a new Quorra member uses that to probe the cluster that it is about
-        // to join.
+        // Only `/raft/stream/` identifies an etcd member. `/raft/probing` does not, because a new Quorra
+        // member also uses it, to probe the cluster that it is about to join.
         let is_etcd =
             connection.listener == Listener::Peer && request.path.starts_with(b"/raft/stream/");
         if let Some(call) = call {

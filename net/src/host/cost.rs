@@ -53,7 +53,7 @@ impl Cost {
         Self { keys: keys.saturating_sub(KEYS_PER_REQUEST), bytes }
     }
 
-    /// A piece of a `RangeStream` or of a large v2 listing.
+    /// The cost of sending `bytes` more of a streamed response: a `RangeStream` or a large v2 listing.
     pub(super) fn of_piece(bytes: usize) -> Self {
         Self { keys: bytes as u64 / STREAMED_KEY_BYTES, bytes: bytes as u64 }
     }

@@ -86,7 +86,8 @@ impl EventLog {
     }
 }
 
-/// The log line of a notice that concerns a member, with that member's name.
+/// The log line for a notice (an event that the replica reports to the operator) about a member. The line
+/// includes that member's name.
 pub(super) fn of_notice(notice: Notice, replica: &Replica) -> Option<LogEvent> {
     let (event, member) = match notice {
         Notice::Leader { term, leader: Some(leader) } => {

@@ -39,7 +39,8 @@ impl Host {
         if present == before {
             return;
         }
-        // Replies come first: a watch must know of all events before it reports its progress.
+        // Deliver the replica's pending replies first: a watch must know of all events before it reports its
+        // progress.
         self.drain(now);
         if !present.is_impaired {
             self.backlog.retries.take();

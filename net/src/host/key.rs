@@ -29,8 +29,8 @@ impl Host {
         self
     }
 
-    /// Continues with what earlier starts have learned about other histories, and stores what this one
-    /// learns. Without it, a member forgets at a restart that its history has yielded.
+    /// Gives the arbiter what earlier starts have learned about other histories, and a store for what it
+    /// learns from now on. Without this call, a member forgets at a restart that its history has yielded.
     #[must_use]
     pub fn with_arbitration(
         mut self,
@@ -156,7 +156,7 @@ impl Host {
         }
     }
 
-    /// Handles the reply to generating or proposing the key. If either failed, the next flush
+    /// Handles the reply to generating or proposing the key. If either failed, the next event-loop iteration
     /// starts over.
     pub(super) fn on_key_reply(&mut self, now: Now, reply: Reply) {
         let drawn = match reply.outcome {

@@ -145,7 +145,8 @@ pub struct Host {
     observer: Observer,
     peer_top: PeerTop,
     event_log: EventLog,
-    /// `--enable-v2` was not given, so the replicated state may close the v2 API.
+    /// `--enable-v2` was not given, so the cluster's data decides whether v2 is served: see
+    /// `with_implicit_v2`.
     is_v2_implicit: bool,
     /// The cluster key is being generated or proposed.
     key_is_asked: bool,
@@ -392,7 +393,7 @@ impl Host {
         &self.replica
     }
 
-    /// What has happened, for the simulator's timeline.
+    /// The events that this member has recorded, such as elections, for the simulator's timeline.
     #[must_use]
     pub fn story(&self) -> &Story {
         &self.statistics.story
@@ -583,7 +584,8 @@ impl Host {
         self.clients.name_writable(&mut self.actions);
     }
 
-    /// Processes the effects of the replica and the orders of the links until none are left.
+    /// Carries out what the replica and the links have asked for (`Effect`s and `Order`s), until nothing is
+    /// left.
     fn drain(&mut self, now: Now) {
         while !self.stopped {
             if let Some(effect) = self.effects.pop() {

@@ -1,5 +1,8 @@
 //! Samples the member's statistics once a second, records them, and sends a summary (its *vitals*) to the
 //! peers.
+//!
+//! Disk writes are submitted in batches. A *ticket* is a batch's sequence number, and a *lane* is its queue:
+//! the WAL or the snapshot writer.
 
 use quorra_core::disk::{Lane, Ticket};
 use quorra_core::identity::MemberId;
@@ -108,7 +111,8 @@ impl Host {
         }
     }
 
-    /// Sends the newest sample, with the format level that this member supports.
+    /// Sends the newest sample to one peer, with the highest version of the data and wire formats (format
+    /// level) that this member supports.
     pub(super) fn send_vitals(&mut self, now: Instant, peer: MemberId) {
         let own = &self.statistics.vitals;
         // Version 0.1.0 rejects fields that it does not know.
@@ -116,7 +120,7 @@ impl Host {
         let vitals = Vitals {
             version: version::with_level(&own.version, self.replica.levels().supported()),
             heard: self.statistics.peers.get(&peer).and_then(|known| known.heard.echo(now)),
-            // The sample may be up to a second old, and these two must be current.
+            // The sample may be up to a second old, but the timestamps `said` and `wall` must be current.
             said: now.0,
             wall: own.wall.saturating_add_unsigned(now.0.saturating_sub(own.said)),
             memory: own.memory.filter(|_| takes_more),

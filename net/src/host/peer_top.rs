@@ -60,8 +60,8 @@ impl Host {
                 return;
             }
             self.peer_top.sent += 1;
-            // Mix in the number of this start, so that a response to a survey from before a restart cannot
-            // match.
+            // Mix in the incarnation, which changes with every restart of this member. So a late response to
+            // a survey from before a restart cannot match a new survey.
             let number = self.options.incarnation.0.rotate_left(32) ^ self.peer_top.sent;
             survey.number = Some(number);
             let request = TopMessage::Request(number, survey.request.clone());

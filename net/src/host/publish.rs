@@ -12,7 +12,7 @@ use super::{Host, Level, Options};
 /// The pause after an attempt that failed.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The pause while the disk writes the first entries.
+/// How long an attempt is postponed while this member has no log entries on disk yet.
 const LOG_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Where the publishing stands.

@@ -40,12 +40,12 @@ pub(super) struct Shortage {
     full_bytes: Option<u64>,
     /// The memory use that is tolerated after a deletion, even if it is above the limit.
     granted_bytes: u64,
-    /// The largest `full_bytes` from which a deletion has recovered. The compaction's own memory can cause
-    /// another shortage, which must end without another deletion.
+    /// The largest `full_bytes` of any shortage that was ended by deleting data. The compaction that follows
+    /// takes memory and can cause a second shortage, which must end without a further deletion.
     former_full_bytes: Option<u64>,
     /// Since when writes are rejected.
     since: Option<Instant>,
-    /// Since when many v2 events have been waiting, without a break.
+    /// Since when the backlog of v2 events that watchers have not read has been large, without a break.
     backlog_since: Option<Instant>,
 }
 

@@ -29,7 +29,8 @@ pub(super) struct Timing {
     pub(super) since: Instant,
     /// When the store began the request, if it needs several event-loop iterations for it.
     pub(super) sliced_since: Option<Instant>,
-    /// The operation to log, with `key` and `end`: the first on a range of keys, or else the first of all.
+    /// The operation to log, with `key` and `end`. Of several operations, it is the first that covers a range
+    /// of keys, or the very first if none does.
     operation: &'static str,
     key: Excerpt,
     end: Excerpt,

@@ -6,6 +6,8 @@
 //! so successful replies wait for them.
 //!
 //! The invariant: replies are held at most once per start, for at most a second, and keep their order.
+//!
+//! A member is *published* once its name and client URLs are committed to the cluster's member list.
 
 use quorra_core::replica::{Replica, Reply, RequestId};
 use quorra_core::time::{Duration, Instant, Now};

@@ -27,7 +27,7 @@ mod watches;
 const URL: &str = "http://127.0.0.1:2380";
 const C: ConnectionId = ConnectionId(0);
 
-/// A host, and the state that its driver would keep.
+/// A `Host` (a member without I/O), and the state of the simulated I/O around it.
 struct Driver {
     host: Host,
     now: Now,
@@ -43,7 +43,7 @@ struct Driver {
 }
 
 impl Driver {
-    /// A member that has published itself.
+    /// A member that has finished its startup, and has published its name and client URLs.
     fn new() -> Self {
         Self::allowing(&[])
     }
@@ -353,7 +353,8 @@ fn a_watcher_that_half_closes_has_left_and_a_reader_has_not() {
     assert!(driver.host.clients.connections.is_empty() && driver.host.owners.is_empty());
 }
 
-/// All pipelined writes must be executed, and a scrape must get its response.
+/// A client pipelines writes and a request for `/metrics`, and then half-closes its connection. All of them
+/// must still be executed and get responses.
 #[test]
 fn what_came_before_a_half_close_is_done_and_answered() {
     let mut driver = Driver::new();
@@ -567,7 +568,8 @@ fn the_gateway_takes_and_refuses_what_etcds_does() {
     }
 }
 
-/// As in etcd, TLS needs no host check: the member's certificate is not valid for a rebound name.
+/// As in etcd, `--host-whitelist` does not apply with TLS. It guards against DNS rebinding, which fails
+/// anyway because the member's certificate is not valid for the attacker's host name.
 #[test]
 fn hosts_are_held_against_the_list_in_plain_text_only() {
     let mut driver = Driver::allowing(&["good"]);

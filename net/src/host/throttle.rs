@@ -86,7 +86,7 @@ impl Charge {
 }
 
 impl Meter {
-    /// A changed limit starts without debt.
+    /// Sets the limit. If it has changed, past usage is forgotten.
     fn set(&self, limit: Limit) {
         if self.limit.replace(limit) != limit {
             self.paid_at.take();
@@ -125,7 +125,7 @@ impl Meter {
 }
 
 impl Throttle {
-    /// Decides about a request of a limited identity. None if it waits.
+    /// Admits or refuses a request of an identity that has a limit. None if the request was queued instead.
     pub(super) fn offer(
         &mut self,
         now: Instant,
@@ -140,7 +140,8 @@ impl Throttle {
         if count == 0 && meter.opens_at().is_some_and(|at| at <= now) {
             return Some(meter.admit(now, held, state));
         }
-        // An identity takes at most half of the room that the others have left.
+        // An identity's waiting requests may take at most half of the queue memory that other identities
+        // leave free.
         if count >= DELAYED_REQUESTS_MAX || self.bytes + bytes + 2 * held.bytes > DELAYED_BYTES_MAX
         {
             return Some((held, Err(Failure::TooManyRequests)));

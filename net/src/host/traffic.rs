@@ -69,7 +69,8 @@ impl Samples {
             {
                 let cost = Cost::of_request(request, store);
                 load.cost += weight * cost.keys;
-                // A limit also charges the branch of a transaction that was not counted above.
+                // Only one branch of a transaction was counted above. Add the other's bytes, so that the
+                // client's load matches what a rate limit would charge.
                 load.bytes += weight * cost.bytes.saturating_sub(written as u64);
             }
         }
@@ -111,7 +112,7 @@ pub(super) fn count_login(top: &Measurements, id: RequestId, user: &str) {
     }
 }
 
-/// Counts a piece of a streamed list for its client.
+/// Adds the cost of one part of a streamed list of keys to the load of its client.
 #[cold]
 pub(super) fn count_piece(top: &Measurements, client: &str, cost: Cost) {
     for traffic in top.traffic.borrow().iter() {

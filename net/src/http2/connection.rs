@@ -55,8 +55,8 @@ const PIECE_BYTES_MIN: usize = 4 << 10;
 /// Above this many buffered bytes of pulled bodies, more is pulled only if the connection can send it at
 /// once. Watch events thus neither wait for large responses nor pile up here.
 const PIECES_BYTES_MAX: usize = 256 << 10;
-/// Pulling stops entirely at this multiple of `PIECES_BYTES_MAX`. The margin is needed because one piece may
-/// be a large event with its previous key-value pair.
+/// Pulling stops entirely at this multiple of `PIECES_BYTES_MAX`. The margin keeps one large piece, such as
+/// an event with its previous key-value pair, from blocking all other streams.
 const PIECES_PART: usize = 16;
 
 /// Appends a stream to a queue.
@@ -70,7 +70,7 @@ fn line_up(queue: &mut VecDeque<u32>, id: u32, streams: &BTreeMap<u32, Box<Strea
     queue.push_back(id);
 }
 
-/// The requests of one [`Class`].
+/// The connection's bookkeeping for the requests of one [`Class`].
 #[derive(Debug, Default)]
 struct Share {
     /// Deferred requests, in arrival order.
@@ -363,8 +363,8 @@ impl Connection {
         self.is_behind = false;
     }
 
-    /// Whether another request of this class may start, given the unsent responses. Outstanding responses
-    /// count too, or all requests would start before the first response exists.
+    /// Whether another request of this class may start, given the size of the unsent responses. Responses
+    /// that have not been produced yet count too, or all requests would start before the first one exists.
     fn may_begin(&self, class: usize) -> bool {
         let share = &self.shares[class];
         let waiting_bytes = self.unsent.bytes[class] + share.due_bytes + share.due * DUE_BYTES;

@@ -13,7 +13,8 @@ use super::frame;
 use super::sender::Sender;
 
 const INTERVAL: Duration = Duration::from_millis(10);
-/// Less data than this between two pings makes no client enlarge its window. It is half the default window.
+/// No client enlarges its window if it receives fewer bytes than this between two pings. The value is half
+/// the default window.
 const LITTLE_BYTES: u64 = 32 << 10;
 
 /// The pacing state of one connection.

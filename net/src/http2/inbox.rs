@@ -1,4 +1,4 @@
-//! Messages of a call that cannot take them yet.
+//! A queue for the gRPC messages that a client has sent, while the handler of their call cannot take them.
 
 use std::collections::VecDeque;
 

@@ -159,8 +159,8 @@ pub(super) fn event(id: u32, told: Told) -> Event {
     }
 }
 
-/// The memory of a queued event. A request includes the stream's overhead, which a half-closed stream no
-/// longer counts itself.
+/// The memory of a queued event. For a request this includes the fixed overhead of its stream, because the
+/// stream stops counting that overhead once the client has ended its side.
 pub(super) fn event_bytes(event: &Event) -> usize {
     match event {
         Event::Request(_, request) => STREAM_BYTES + request.bytes(),

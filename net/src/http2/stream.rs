@@ -17,11 +17,11 @@ pub(super) struct Stream {
     pub(super) window: i64,
     /// The stream's receive window.
     pub(super) window_in: BodyWindow,
-    /// The stream is queued for memory to receive more of its body.
+    /// The stream is in the queue of those that wait for memory before they may receive more of their body.
     pub(super) hungry: bool,
     /// The stream is in a send queue.
     pub(super) ready: bool,
-    /// The stream is queued to pull the next piece of its response.
+    /// The stream is in the queue of those whose response's producer will be asked for more data.
     pub(super) pulled: bool,
     /// Its response is large, and waits until an earlier one is sent.
     pub(super) parked: bool,

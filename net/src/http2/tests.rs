@@ -1,5 +1,8 @@
 //! Tests the HTTP/2 server with hand-built frames, and with h2's client, polled manually over an in-memory
 //! pipe.
+//!
+//! A *lazy* response body is encoded while it is sent. A *pulled* one is requested from its producer whenever
+//! there is room to send more. The server *delivers* a request by returning it from `next_event`.
 
 mod floods;
 mod streams;
@@ -219,7 +222,7 @@ fn a_call_comes_and_goes() {
     }
 }
 
-/// clientv3 with `UseCompressor("gzip")`.
+/// Requests may be compressed, as etcd's Go client does with `UseCompressor("gzip")`.
 #[test]
 fn who_packs_is_understood() {
     let mut pair = Pair::new(|request: &Request| {
@@ -439,7 +442,8 @@ fn rapid_pings_are_told_to_calm_down() {
     assert!(server.is_done());
 }
 
-/// grpc-go pings to estimate bandwidth. A large response is sent as windows open, long after its headers.
+/// grpc-go pings while it receives data, to estimate the bandwidth. That must not count as too many pings,
+/// even if a large response is still being sent long after its headers.
 #[test]
 fn whoever_pings_while_an_answer_comes_may_do_so() {
     let mut server = connection();

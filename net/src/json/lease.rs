@@ -1,4 +1,4 @@
-//! Answers about leases.
+//! Encodes the responses of `LeaseTimeToLive` and `LeaseLeases` as JSON.
 
 use std::ops::Range;
 

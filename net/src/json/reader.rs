@@ -1,4 +1,4 @@
-//! Reads any message by its declaration.
+//! Reads any protobuf message from JSON, using its field descriptors.
 
 use std::fmt;
 

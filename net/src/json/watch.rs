@@ -10,9 +10,9 @@ use crate::proto::WatchAnswer;
 /// What follows the last event of a response.
 pub(crate) const WATCH_TAIL: &[u8] = b"]}}\n";
 
-/// Appends an answer as a line of the gateway's; `events` are what [`put_event`] has written.
+/// Appends a watch response as one line of JSON. `events` is the output of [`put_event`].
 pub fn put_watch(out: &mut BytesMut, answer: &WatchAnswer, events: &[u8]) {
-    // A comma stands before each event.
+    // `put_event` writes a comma before each event, so drop the first comma.
     if let Some((_comma, events)) = events.split_first() {
         put_watch_head(out, answer);
         out.put_slice(events);

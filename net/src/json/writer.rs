@@ -28,7 +28,8 @@ pub enum Dialect {
 }
 
 impl Dialect {
-    /// The dialect of a gateway response. In the `quorra` package, only responses about keys have a header.
+    /// The dialect of a gateway response. In the `quorra` package, responses about keys are recognized by
+    /// their `header` field, which the others lack.
     fn of(response: &Descriptor) -> Self {
         match response.package {
             "quorra" if response.fields.iter().any(|field| field.name == "header") => Self::Keys,

@@ -1,4 +1,5 @@
-//! The numbers that stand for messages, failures, rejections and lanes on the wire.
+//! The numbers that stand for messages, failures, rejections and lanes (the kinds of peer connection) on the
+//! wire.
 //!
 //! Released versions depend on them, so a number is never changed or used again. `golden.txt` has
 //! the resulting bytes.

@@ -60,7 +60,8 @@ pub enum Kind {
     Forward,
     /// Authenticates the sender of a hello.
     Proof,
-    /// Gives a joining member its per-member key.
+    /// Gives a joining member a key with which it can authenticate itself until it has the cluster's shared
+    /// key.
     Introduction,
     /// A member's statistics, for diagnostics.
     Vitals,
@@ -189,7 +190,8 @@ mod tests {
         out
     }
 
-    /// Otherwise a leader that has caught up a slow follower keeps the large buffer until they disconnect.
+    /// An idle connection must shrink its output buffer. Otherwise a leader that has caught up a slow
+    /// follower would keep the large buffer until they disconnect.
     #[test]
     fn an_idle_connection_gives_back_the_room_of_its_backlog() {
         let mut out = BytesMut::with_capacity(1 << 20);

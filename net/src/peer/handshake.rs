@@ -85,7 +85,8 @@ pub enum Rejection {
     Unknown,
     /// The opener was removed from the cluster.
     Removed,
-    /// Another incarnation of the opener has responded at the opener's peer URL.
+    /// The opener seems to be a duplicate process: another incarnation of that member has responded at the
+    /// member's peer URL.
     Incarnation(Incarnation),
     /// The opener has failed to authenticate.
     Stranger,

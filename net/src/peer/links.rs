@@ -105,7 +105,8 @@ struct Peer {
     outgoing: BTreeMap<Lane, Outgoing>,
     incoming: BTreeMap<Lane, ConnectionId>,
     acknowledged: Position,
-    /// The key with which this member authenticates itself until it has the cluster key, as sent by the peer.
+    /// A key that the peer has sent, with which this member authenticates itself until it has the cluster
+    /// key.
     introduction: Option<PeerKey>,
     /// The peer's incarnation in its last accepted hello.
     heard: Option<Incarnation>,
@@ -157,7 +158,8 @@ impl Links {
         }
     }
 
-    /// Sets the format level that the cluster uses, and the highest that this member supports.
+    /// Sets the format level (the version of the data and wire formats) that the cluster uses, and the
+    /// highest that this member supports.
     pub fn set_levels(&mut self, in_use: format::Level, supported: format::Level) {
         self.versions = Versions { in_use, supported };
     }
@@ -229,7 +231,8 @@ impl Links {
         }
     }
 
-    /// Registers an accepted connection whose first bytes match the magic so far.
+    /// Registers an accepted connection whose first bytes, as far as they have arrived, are those of the peer
+    /// protocol.
     pub fn accept(&mut self, now: Instant, connection: ConnectionId) {
         self.connections.insert(connection, Connection::new(Role::Stranger, now));
     }
@@ -532,7 +535,7 @@ impl Links {
         self.tell_health(now, to, vitals, None);
     }
 
-    /// The peers whose newest vitals say that their disk hangs.
+    /// The peers whose newest statistics say that their disk hangs.
     pub(crate) fn disk_hangs(&self) -> &BTreeMap<MemberId, DiskHang> {
         &self.disk_hangs
     }

@@ -1,5 +1,7 @@
-//! The messages with which a member measures the load of its peers. They carry the diagnostics API's
-//! protobuf messages, and the replica never sees them. Members of format level 2 skip them.
+//! The messages with which a member measures the load of its peers. They carry the diagnostics API's protobuf
+//! messages, and Raft never sees them.
+//!
+//! Older members, which support only version 2 of the wire format (format level 2), skip them.
 
 use bytes::BytesMut;
 use quorra_core::codec::DecodeError;

@@ -61,7 +61,7 @@ pub struct Cluster<'a, E> {
     learns: bool,
     /// Known from the first response. An endpoint of another cluster is never used.
     id: Option<u64>,
-    /// The ID of the new member, once a step has seen it.
+    /// The ID of the member that a replacement adds, once it has been seen in the member list.
     successor: Option<u64>,
     survey_time: Duration,
 }
@@ -279,7 +279,8 @@ impl<'a, E: Environment> Cluster<'a, E> {
     /// Requests a change at the endpoint that has just sent the member list.
     pub(super) async fn request(&self, change: Change<'_>) -> Result<(), CallError> {
         let (environment, endpoint) = (self.environment, &self.endpoints[0]);
-        // The responses to a removal and to a promotion have the fields of a member list.
+        // The responses to a removal and to a promotion have the same fields as a `MemberListResponse`, and
+        // are decoded as one.
         match change {
             Change::Remove(id) => {
                 let (method, request) =

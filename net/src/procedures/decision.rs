@@ -13,7 +13,7 @@ use quorra_core::store::membership::Member;
 use super::Trust;
 use super::peers::{Answer, Running, has_published};
 
-/// The bits of a restored cluster's ID that depend on the token alone.
+/// The bits of a restored cluster's ID that depend only on `--initial-cluster-token`.
 const TOKEN_BITS: u64 = (1 << 24) - 1;
 
 /// The flags of a member whose data directory is empty. With data, a member ignores them.
@@ -183,7 +183,8 @@ pub(super) fn clusters(newcomer: &Newcomer, answers: &BTreeMap<String, Answer>) 
         let mut newest = of_cluster().max_by_key(rank)?.clone();
         newest.has_started = of_cluster().any(|list| list.has_started);
         newest.was_restored = of_cluster().any(|list| list.was_restored);
-        // One peer that knows of a member's start is enough.
+        // A member counts as started if any peer's list has its client URLs, even if the newest list does
+        // not.
         for known in of_cluster().flat_map(|list| &list.members) {
             let same = newest.members.iter_mut().find(|it| it.id == known.id && !has_published(it));
             if let Some(member) = same {
@@ -245,7 +246,8 @@ impl Round<'_> {
                 self.describe(|_, answer| !is_witness(answer))
             )));
         }
-        // `snapshot restore` derives the same IDs from the flags as a bootstrap does.
+        // Matching IDs alone do not show that the cluster was bootstrapped: `snapshot restore` derives the
+        // same IDs from the flags.
         let is_initial = !running.was_restored
             && (running.cluster, own.id) == (self.intended.cluster, self.intended.member);
         match (newcomer.is_existing, is_initial) {

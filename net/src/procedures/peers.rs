@@ -13,7 +13,7 @@ use quorra_core::store::membership::Member;
 use serde_json::Value;
 
 pub(crate) const CLUSTER: &str = "X-Etcd-Cluster-Id";
-/// The gRPC code of a refusal below `/rejoin`.
+/// The gRPC code with which a peer refuses a request to a path below `/rejoin`.
 pub(crate) const CODE: &str = "X-Quorra-Code";
 /// `CLUSTER/MEMBER`: the sender has no data, and would bootstrap with these IDs.
 const EMPTY: &str = "X-Quorra-Empty";
@@ -30,9 +30,10 @@ pub(crate) const PROOF: &str = "X-Quorra-Proof";
 pub(crate) const ROOT: &str = "X-Quorra-Root";
 /// The sender's history.
 pub(crate) const HISTORY: &str = "X-Quorra-History";
-/// Present if the sender serves no clients, because it has met another history.
+/// Present if the sender serves no clients, because it has detected a split brain with another history.
 pub(crate) const WITHDRAWN: &str = "X-Quorra-Withdrawn";
-/// `HISTORY/INDEX/REVISION`: the point that the sender was restored or forced from.
+/// `HISTORY/INDEX/REVISION`: the point in an earlier history at which a restore or `--force-new-cluster`
+/// began the sender's history.
 pub(crate) const PARENT: &str = "X-Quorra-Parent";
 
 /// A complete HTTP response.
@@ -182,9 +183,10 @@ pub struct Running {
     pub has_started: bool,
     /// Whether the member has said that its history began with a restore.
     pub was_restored: bool,
-    /// Whether the member serves no clients, because it has met another history.
+    /// Whether the member serves no clients, because it has detected a split brain with another history.
     pub is_withdrawn: bool,
-    /// The point that its history was restored or forced from, if the member has said so.
+    /// The point in an earlier history at which a restore or `--force-new-cluster` began this cluster's
+    /// history, if the member has reported it.
     pub parent: Option<Fork>,
 }
 

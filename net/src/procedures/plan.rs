@@ -179,7 +179,8 @@ pub(super) fn find<'a>(members: &'a [Member], word: &str) -> Vec<&'a Member> {
     members.iter().filter(is_meant).collect()
 }
 
-/// IDs are 64 random bits, printed without leading zeros.
+/// Whether `word` could be a member ID. IDs are 64 random bits, printed in hexadecimal without leading zeros,
+/// so their length varies.
 pub(super) fn looks_like_id(word: &str) -> bool {
     (12..=16).contains(&word.len()) && word.bytes().all(|it| it.is_ascii_hexdigit())
 }

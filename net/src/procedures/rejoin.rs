@@ -314,7 +314,8 @@ async fn try_promote(
     let heard = ask(environment, newcomer, TIMEOUT).await;
     let running = clusters(newcomer, &heard.answers).into_iter().find(|it| it.cluster == cluster);
     let running = running.ok_or_else(|| Error::Busy("no other member answers".into()))?;
-    // A voter never becomes a learner again, so even an outdated list settles this.
+    // A voter never becomes a learner again, so even an outdated member list proves that the promotion is
+    // done.
     if running.members.iter().any(|it| it.id == id && !it.is_learner) {
         return Ok(());
     }

@@ -10,8 +10,8 @@ use crate::proto::Member;
 pub enum Progress<'a> {
     /// The step at this index of the plan begins.
     Step(&'a Plan, usize),
-    /// The member of this name is about to be removed before its successor is listed. An interrupted
-    /// replacement then needs the plan's peer URLs.
+    /// The member of this name is about to be removed before its replacement is added. If the command is
+    /// interrupted in between, the operator must repeat it with the plan's peer URLs as `--peer-urls`.
     Vacating(&'a str, &'a Plan),
     /// The operator must start the new member now.
     Start {
@@ -99,7 +99,7 @@ pub async fn replace<E: Environment>(
 /// Fails for an unknown name, so that a typo does not add a member.
 ///
 /// An interrupted replacement may already have removed the name. That is assumed if the new member is listed,
-/// or the number of voters is even.
+/// or if the number of voters is even, since a complete cluster usually has an odd number.
 fn check_is_known(name: &str, plan: &Plan, members: &[Member]) -> Result<(), String> {
     let voters = members.iter().filter(|member| !member.is_learner).count();
     if members.iter().any(|it| it.name == name) {

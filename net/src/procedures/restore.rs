@@ -25,9 +25,10 @@ pub struct RunningCluster {
     pub id: ClusterId,
     /// The cluster was restored with this member in its member list, and this member has not started yet.
     pub awaits_member: bool,
-    /// This member has run in it, and so may have voted and acknowledged writes.
+    /// This member has already run in that cluster, and so may have voted and acknowledged writes.
     pub has_run_member: bool,
-    /// The point that it was restored to, if it knows that.
+    /// The point in the original cluster's log from which this cluster was restored, if its members report
+    /// it.
     pub parent: Option<Fork>,
 }
 

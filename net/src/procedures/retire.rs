@@ -176,7 +176,8 @@ fn all_but(members: &[Member], words: &[&str]) -> Result<Vec<u64>, String> {
     let stays =
         |it: &Member| pairs.iter().any(|(_, url)| it.peer_urls.iter().any(|own| own == url));
     let leaving: Vec<_> = members.iter().filter(|it| !stays(it)).map(|it| it.id).collect();
-    // A mistyped entry must not retire the member that it meant.
+    // `pairs` lists the members to keep. A typo in an entry must not retire the member that it was meant to
+    // keep.
     for (name, url) in pairs.iter().filter(|_| !leaving.is_empty()) {
         at(members, name, url)?.ok_or_else(|| {
             format!("{name}={url} is not a member, so nothing was changed. Check \"member list\"")

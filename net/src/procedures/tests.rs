@@ -14,7 +14,8 @@ fn peer(name: &str) -> String {
     format!("http://{name}:2380")
 }
 
-/// The member `c` of `a`, `b` and `c`. `flags` may contain `all`, `rejoin` and `existing`.
+/// The settings of member `c`, which has no data, in an initial cluster of `a`, `b` and `c`. `flags` may
+/// contain `all`, `rejoin` and `existing`.
 fn newcomer(flags: &str) -> Newcomer {
     Newcomer {
         name: "c".into(),
@@ -28,7 +29,8 @@ fn newcomer(flags: &str) -> Newcomer {
     }
 }
 
-/// A member of the cluster of `listed`, which knows that `started` have published.
+/// The response of a peer that has data. Each letter of `listed` names a member of its cluster, and those in
+/// `started` have published their client URLs.
 fn holding(listed: &str, started: &str, token: &str) -> Answer {
     let all: Vec<_> = listed.chars().map(|it| vec![peer(&it.to_string())]).collect();
     let mut first = founder(&all[0], &all, token);

@@ -20,7 +20,7 @@ pub struct Trust {
     pub nonce: u64,
     /// Peers at TLS URLs are verified: `--peer-auto-tls` is not in effect.
     pub verifies_peers: bool,
-    /// It shows a certificate to peers at TLS URLs.
+    /// This member presents a certificate to peers at TLS URLs.
     pub has_peer_certificate: bool,
     /// Client ports with TLS are verified against `--trusted-ca-file`.
     pub has_client_ca: bool,
@@ -53,7 +53,7 @@ impl Trust {
         sender.filter(is_proved).map(|sender| sender.client_urls).unwrap_or_default()
     }
 
-    /// Whether it has no means to verify anything about these peers.
+    /// Whether this member has no means to verify the identity of these peers.
     pub(super) fn is_blind(&self, peers: &[String]) -> bool {
         let has_means = self.peer_key.is_some()
             || self.verifies_peers && peers.iter().any(|url| is_secure(url))

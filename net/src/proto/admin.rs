@@ -9,9 +9,9 @@ messages! {
     package "quorra";
 
     BackupRequest {
-        /// Start a full backup. Only the leader does; the response does not wait for it.
+        /// Start a full backup. Only the leader can start one. The response does not wait for it to finish.
         1 start: bool,
-        /// Record that the cluster is no longer backed up. No member may have --backup-to.
+        /// Record that the cluster is no longer backed up. Allowed only if no member has --backup-to.
         2 forget: bool,
     }
 
@@ -34,7 +34,8 @@ messages! {
         8 failure: String,
         /// The number of failed attempts since the member started.
         9 failures: u64,
-        /// The series that the leader writes to.
+        /// The backup series that the leader writes to. A series is a full backup and the backup files that
+        /// continue it without a gap.
         10 series: String,
         11 window: Option<BackupWindow>,
         /// Whether this member backs up, or could if it became the leader.
@@ -42,7 +43,8 @@ messages! {
     }
 
     UpgradeRequest {
-        /// Finalize the upgrade. The response follows once this member uses the new format level.
+        /// Finalize the upgrade: raise the format level, the cluster-wide version of the data and wire
+        /// formats. The response follows once this member uses the new level.
         1 finalize: bool,
     }
 
@@ -57,7 +59,7 @@ messages! {
         /// When the upgrade is finalized automatically. Zero if that is not planned.
         5 deadline: i64,
         6 members: Vec<UpgradeMember>,
-        /// The protections that wait for the upgrade to be finalized.
+        /// Descriptions of the safety features that take effect only once the upgrade is finalized.
         7 waiting: Vec<String>,
     }
 
@@ -65,7 +67,8 @@ messages! {
     UpgradeMember {
         1 id: String,
         2 name: String,
-        /// The highest format level that both it and the responding member support. Zero if it is unreachable.
+        /// The highest format level that both the listed member and the responding member support. Zero if
+        /// the listed member is unreachable.
         3 supported_level: u64,
         /// For how long it has run the new version.
         4 running_time: i64,
@@ -73,9 +76,10 @@ messages! {
         5 finalize_after: i64,
     }
 
-    /// Replaces the limit of an identity. Each member enforces it separately. Zero is unlimited.
+    /// Replaces the limits of one client. Each member enforces them separately. Zero is unlimited.
     LimitSetRequest {
-        /// A user, the common name of a certificate, or an IP address. "*" is each client without a limit.
+        /// A user, the common name of a certificate, or an IP address. "*" sets the default for each client
+        /// that has no limit of its own.
         1 identity: String,
         /// Requests per second. Visiting 100 keys counts as one request.
         2 requests: u64,
@@ -85,7 +89,7 @@ messages! {
         4 watches: u64,
     }
 
-    /// It succeeds if there is no such limit, too.
+    /// Deletes the limits of one client. It also succeeds if there are none.
     LimitDeleteRequest {
         1 identity: String,
     }
@@ -117,7 +121,7 @@ messages! {
         1 member: String,
         /// "none", "loading", "following", "finishing", "releasing", "aborted" or "finished".
         2 phase: String,
-        /// The client URLs of the source, separated by commas.
+        /// The client URLs of the source (the etcd cluster that is being imported), separated by commas.
         3 source: String,
         /// This member's revision.
         4 revision: i64,
@@ -131,31 +135,37 @@ messages! {
         8 attempts: u64,
         /// Why the last attempt has failed.
         9 failure: String,
-        /// How long neither store accepted writes, in milliseconds.
+        /// How long neither the source nor this cluster accepted writes during "finish", in milliseconds.
         10 pause: u64,
-        /// The last attempt has failed because the copy was outdated, so a new snapshot is loaded.
+        /// The last attempt has failed because the imported data was outdated, so a new snapshot of the
+        /// source is loaded.
         11 outdated: bool,
-        /// The import's random ID. Zero if it has none, as one that version 0.2.0 began.
+        /// The import's random ID. Zero if it has none, for example because version 0.2.0 began it.
         12 id: u64,
         /// The import is finished or aborted, and the leader still checks the source.
         13 watching: bool,
-        /// Why it is not known that the source is fenced after "finish", or not fenced after "abort".
+        /// Why the state of the source could not be verified. After "finish" it should be fenced (a CORRUPT
+        /// alarm makes it reject writes), and after "abort" it should not be.
         14 unverified: String,
-        /// How many revisions the source has made since the switch. This cluster lacks them.
+        /// How many revisions the source has made since "finish" made this cluster writable. This cluster
+        /// lacks them.
         15 slipped_revisions: i64,
-        /// The first 100 keys that they changed, cut to 256 bytes.
+        /// The first 100 keys that those revisions changed, each cut to 256 bytes.
         16 slipped_keys: Vec<Bytes>,
-        /// The first 100 leases that clients have renewed at the source and that live there, in hexadecimal.
+        /// The hexadecimal IDs of the first 100 leases that clients have renewed at the source, and that have
+        /// not expired there.
         17 renewed_leases: Vec<String>,
         /// The number of watchers at the source, or -1 if it is not known.
         18 source_watchers: i64,
-        /// The source is silent and may be renewing leases, so imported leases do not expire.
+        /// Imported leases do not expire for now, because the source does not respond and clients may still
+        /// be renewing them there.
         19 leases_suspended: bool,
         /// The source also has a CORRUPT alarm that is not this import's.
         20 other_fence: bool,
         /// Every member of the source refuses connections.
         21 source_stopped: bool,
-        /// While the source is watched, the longest TTL of the imported leases that have keys: 0 if there are none, absent if unknown.
+        /// While `watching` is set: the longest TTL of the imported leases that have keys. Zero if there are
+        /// none, and absent if it is unknown.
         22 longest_lease_ttl: Option<u64>,
         /// The client URLs of the source's members, if "source" names none of them, as with a load balancer.
         23 source_member_urls: Vec<String>,

@@ -1,8 +1,8 @@
 //! The messages of `quorra.Insight`. `docs/quorra.proto` is made from them, comments included.
 //!
-//! Times are milliseconds since 1970. Kinds, roles and levels are words, not enums: a tool can show
-//! one that is newer than itself. Every response begins with the id of the `member` that made it,
-//! for a URL may lead to another one than it seems to.
+//! Times are milliseconds since 1970. Kinds, roles and levels are strings, not enums, so that an older tool
+//! can display a value that was added later. Every response begins with the ID of the `member` that made it,
+//! because a URL may lead to another member than the client expects.
 
 use bytes::Bytes;
 
@@ -206,7 +206,7 @@ messages! {
         1 from: i64,
         /// Every write that was acknowledged before this time is in the backup.
         2 until: i64,
-        /// When the leader last verified all kept pieces.
+        /// When the leader last verified all retained backup files.
         3 verified: i64,
     }
 
@@ -396,9 +396,10 @@ messages! {
 
     TopResponse {
         1 member: String,
-        /// Operations per second. By size, the total number of bytes.
+        /// Operations per second. If `by` is "size", the total number of bytes.
         2 total: f64,
-        /// An upper bound on the operations per second of any name that has no counter.
+        /// Only a limited number of prefixes, keys or clients are tracked. This is an upper bound on the
+        /// operations per second of any untracked one.
         3 error: Option<f64>,
         /// Highest load first.
         4 rows: Vec<Load>,
@@ -417,13 +418,14 @@ messages! {
         1 member: String,
         2 total: f64,
         3 error: f64,
-        /// Highest load first. By client, highest cost first.
+        /// Highest load first. If `by` is "client", highest `cost` first.
         4 rows: Vec<Load>,
         /// The names of the members that are not counted: unreachable, busy, or older than 0.3.0.
         5 missing: Vec<String>,
     }
 
-    /// The load on a prefix, key or client. Except by size, bytes, writes and reads are per second.
+    /// The load on a prefix, key or client. `bytes`, `writes` and `reads` are per second, unless the
+    /// request's `by` is "size".
     Load {
         /// Truncated to 512 bytes.
         1 name: Bytes,
@@ -435,11 +437,12 @@ messages! {
         /// The margin of error of `writes` + `reads`.
         6 error: Option<f64>,
         7 watchers: Option<u64>,
-        /// The number of keys. Only by size.
+        /// The number of keys. Set only if `by` is "size".
         8 keys: Option<u64>,
         /// Operations per second that authentication or permissions denied. They are not in `writes` and `reads`.
         9 denied: Option<f64>,
-        /// Requests per second as a limit counts them. Only by client.
+        /// Requests per second as a client's rate limit counts them: visiting 100 keys counts as one request.
+        /// Set only if `by` is "client".
         10 cost: Option<f64>,
     }
 }

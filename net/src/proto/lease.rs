@@ -1,4 +1,4 @@
-//! The answers about leases that may be long: the keys of one, and the list of all.
+//! Encodes the lease responses that may be large: the keys of one lease, and the list of all leases.
 
 use std::ops::Range;
 

@@ -313,7 +313,8 @@ impl Record {
         response: Option<&http::Response>,
         replica: &Replica,
     ) -> bool {
-        // Only the replica's reply decides about a new watch. A response may be for another of the stream.
+        // The record of a new watch is completed only by the replica's reply, because a response may belong
+        // to another watch on the same stream.
         if self.is_written || self.watch.is_some() && response.is_some() {
             return false;
         }
@@ -400,7 +401,8 @@ fn put_lease(out: &mut Vec<u8>, lease: v3::LeaseId) {
     put(out, "lease", format!("{:016x}", lease.0));
 }
 
-/// Names what is changed, with the fields that the member's log has for it.
+/// Appends the target of an administrative or lease request. The field names are those of the member's
+/// ordinary log line for the same change.
 fn put_details(out: &mut Vec<u8>, request: &Request, replica: &Replica) {
     let fields = match request {
         Request::V3Auth { change, .. } => event_log::of_v3_auth(change).fields,

@@ -102,8 +102,11 @@ fn a_watch_ends_when_guests_may_read_no_more() {
     assert_eq!(driver.text(C), "0\r\n\r\n", "the stream is over without a word");
 }
 
-/// Guests may read `/*`, which covers the root only with its slash, so a watch must remember how
-/// its key was written. A client whose password was never checked is also a guest.
+/// When v2 authentication is enabled, an open watch continues with the permissions of the role `guest`, even
+/// if its client had sent a password, because that was never checked.
+///
+/// Guests may read `/*`. That pattern matches the root only if it is written as `/`, so the watch must
+/// remember how its key was written.
 #[test]
 fn a_watch_goes_on_as_a_guests_when_authentication_is_switched_on() {
     for login in [String::new(), basic("bob", "b"), "Authorization: x\r\n".to_owned()] {

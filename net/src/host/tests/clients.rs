@@ -31,7 +31,7 @@ impl AuditQueue for Queue {
 }
 
 impl Queue {
-    /// These fields of each new record.
+    /// Removes the audit records that were written since the last call, and returns these fields of each.
     fn take(&self, fields: &[&str]) -> Value {
         let text = self.text.take();
         assert!(!text.contains("secret") && !text.contains("c2VjcmV0"), "{text}");

@@ -65,7 +65,8 @@ fn who_stops_waiting_leaves_the_queue() {
     assert!(driver.host.left.is_empty() && driver.host.owners.is_empty());
 }
 
-/// Otherwise a waiter's key would block all later contenders for as long as its lease is renewed.
+/// A member that shuts down must delete the keys of its clients that wait for a lock. Otherwise such a key
+/// would block all later contenders for as long as its lease is renewed.
 #[test]
 fn a_member_that_goes_takes_those_out_of_the_queue_who_wait_there() {
     let mut driver = Driver::with_leases(&[1, 2]);

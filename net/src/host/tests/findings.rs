@@ -1,4 +1,5 @@
-//! Provokes each finding, and checks that no other appears. A healthy cluster has none.
+//! Provokes each *finding* (a problem that `quorractl doctor` reports), and checks that no other appears. A
+//! healthy cluster has none.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -87,7 +88,8 @@ fn how_a_cluster_is_set_up_gives_advice() {
     Cluster::with(&["a:1", "a:2", "b:1"], |_, _| {}).finds(0, &["same-host"]);
     Cluster::with(&["a:1"], |host, _| host.client_urls = vec!["http://a:2".into()])
         .finds(0, &["open-access"]);
-    // Where client certificates are required, enabling authentication would lock their owners out.
+    // No `open-access` finding here. Where client certificates are required, its advice to enable
+    // authentication would lock their owners out.
     Cluster::with(&["a:1"], |host, _| host.client_urls = vec!["https://a:2".into()]).finds(0, &[]);
     Cluster::with(&["a:1"], |host, _| host.exposed_at = Some("0.0.0.0:2".into()))
         .finds(0, &["open-access"]);
@@ -207,7 +209,8 @@ fn series_show_the_load_and_the_disk() {
     cluster.run(2 * SECOND);
     let window = cluster.nodes[cluster.leader()].host.statistics.series.window(0, 0);
     let peak = |figure| window.values(figure).fold(0.0, f64::max);
-    // The series begins once the member has caught up, which is after the cluster's own first writes.
+    // Only the test's 40 writes are counted. Rates are recorded once the member has caught up, which is after
+    // the writes that the cluster itself makes at startup.
     assert_eq!(window.values(Figure::Changes).sum::<f64>().round(), 40.0);
     assert_eq!((peak(Figure::Keys), peak(Figure::ChangesFailed)), (40.0, 0.0));
     for figure in [Figure::Sync, Figure::SyncMedian, Figure::Answer, Figure::AnswerMedian] {

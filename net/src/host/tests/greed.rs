@@ -1,4 +1,6 @@
 //! Clients that cheaply cause much memory use or work, and their effect on other clients.
+//!
+//! A *turn* is one iteration of the event loop.
 
 use super::*;
 use crate::clients::Budget;
@@ -56,8 +58,8 @@ fn greedy_watchers_go_and_everybody_else_finds_room() {
     assert!(driver.text(late).contains("\"value\":\"1\""));
 }
 
-/// With a copy per watcher, one large event would fill the memory if a connection has many watches
-/// and does not read.
+/// Watchers must share an event. With a copy for each, one large event would fill the memory if a connection
+/// has many watches and does not read.
 #[test]
 fn who_does_not_take_what_he_hears_gets_no_copies_and_goes() {
     for (value_bytes, puts_max) in [(300_000, 250), (30_000, 2_500)] {
@@ -90,7 +92,8 @@ fn who_does_not_take_what_he_hears_gets_no_copies_and_goes() {
     }
 }
 
-/// Otherwise complete requests that wait for a password check or a leader could take unbounded memory.
+/// A request counts against the memory budget until it has its response. Otherwise requests that wait for a
+/// password check or a leader could take unbounded memory.
 #[test]
 fn a_request_counts_until_it_is_answered() {
     let mut driver = Driver::new();
@@ -101,8 +104,8 @@ fn a_request_counts_until_it_is_answered() {
     assert_eq!(driver.host.clients.budget.bytes(), (0, 0));
 }
 
-/// A limit per connection is not enough: with many connections, one turn would stall all other
-/// clients and the peers.
+/// The work of a turn must be limited across all connections. With only a limit per connection, a burst on
+/// many connections would stall all other clients and the peers.
 #[test]
 fn what_many_connections_ask_at_once_takes_many_turns() {
     const CONNECTIONS: u64 = 300;
@@ -125,7 +128,7 @@ fn what_many_connections_ask_at_once_takes_many_turns() {
     assert_eq!(at_once + next + answered(&mut driver), 200 * CONNECTIONS as usize);
 }
 
-/// A client that reads no response must not hold large watches or pending responses outside the limit.
+/// The watches and pending responses of a client that never reads must still count against the memory limit.
 #[test]
 fn who_takes_no_answer_is_counted_all_the_same() {
     use prost::Message;

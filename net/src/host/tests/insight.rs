@@ -34,7 +34,7 @@ impl Driver {
         documents(&ask(self, &format!("POST /v3/{path}"), fields, &body.to_string())).remove(0)
     }
 
-    /// The names of the children, fetched with one row per page.
+    /// The names that the `Children` RPC lists for the request `asked`, fetched with one row per page.
     fn level(&mut self, fields: &str, mut asked: Value) -> Result<Vec<Vec<u8>>, Value> {
         let mut names = Vec::new();
         asked["limit"] = 1.into();
@@ -302,7 +302,8 @@ fn top_names_keys_of_v2_to_its_root_alone() {
     assert_eq!(driver.lines(C)[0]["rows"][0]["name"], STANDARD.encode("/secret"));
 }
 
-/// A measurement lasts up to a minute, so authorizing its caller only at the start is not enough.
+/// A `Top` request measures the load for up to a minute, so authorizing its caller only at the start is not
+/// enough.
 #[test]
 fn top_ends_with_its_callers_rights() {
     let mut driver = Driver::new();

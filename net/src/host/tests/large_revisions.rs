@@ -76,7 +76,8 @@ impl Driver {
         self.written.remove(&C).unwrap_or_default()
     }
 
-    /// The header's revision and the number of events in each complete chunk except the first.
+    /// Reads a gateway watch, which sends one response per HTTP chunk. Returns the header's revision and the
+    /// number of events of each complete response, except the first, which confirms the watch.
     fn read_chunks(&mut self) -> Vec<(i64, usize)> {
         let text = String::from_utf8(self.read_all()).expect("JSON is text");
         assert!(!text.contains("fragment") && !text.contains("error"));
@@ -98,7 +99,8 @@ impl Driver {
         responses.split_off(1)
     }
 
-    /// The number of events in each complete message but the first, and the text of the header frames.
+    /// Reads a gRPC watch. Returns the number of events in each complete message except the first, which
+    /// confirms the watch, and the text of the HTTP/2 header frames.
     fn read_messages(&mut self) -> (Vec<usize>, String) {
         let (bytes, mut data, mut fields) = (self.read_all(), Vec::new(), String::new());
         let length = |bytes: &[u8]| bytes.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte));
@@ -123,7 +125,8 @@ impl Driver {
     }
 }
 
-/// With unrequested fragments, a client that ignores the flag and resumes between two would lose events.
+/// A large revision must not be fragmented unless the client has asked for that. A client that ignores the
+/// `fragment` flag, and reconnects between two fragments, would lose events.
 #[test]
 fn a_slow_reader_gets_a_revision_as_one_message_even_if_it_is_compacted() {
     for is_grpc in [false, true] {

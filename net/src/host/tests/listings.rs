@@ -84,7 +84,7 @@ fn a_reader_that_vanishes_leaves_no_listing_behind() {
             driver.settle();
             assert_eq!(driver.host.replica.state().v2().listings(), 1);
         }
-        // With the other target, the connection closes while the read is still pending.
+        // The read with `quorum=true` has not been served yet, so its connection closes while it is pending.
         driver.input(Input::Closed(id));
         driver.settle();
         assert_eq!(driver.host.replica.state().v2().listings(), 0);
@@ -202,7 +202,8 @@ fn a_burst_reaches_who_reads_in_its_order() {
     }
 }
 
-/// Events queue up behind a long one, and a busy turn may add more of them than it pulls.
+/// A watcher's events queue up behind a large event. That queue must stay bounded even if new writes keep
+/// adding a burst of events to it.
 #[test]
 fn who_reads_catches_up_while_every_turn_brings_a_burst() {
     const WRITERS: u64 = 50;
@@ -240,7 +241,8 @@ fn who_reads_none_of_many_small_events_goes_long_before_they_fill_the_backlog() 
     assert!(is_gone && driver.closed == [(C, true)].into(), "{:?}", driver.closed);
 }
 
-/// If a value counted once per watcher, thirty fast clients could not watch a key of five megabytes.
+/// An unsent value counts once against the limit on queued events. If it counted once per watcher, thirty
+/// fast clients could not watch a key of five megabytes.
 #[test]
 fn a_long_value_counts_once_and_only_who_does_not_read_it_has_to_go() {
     const VALUE_BYTES: usize = 4 << 20;

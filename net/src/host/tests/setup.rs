@@ -24,7 +24,7 @@ pub(super) fn options() -> Options {
     }
 }
 
-/// The member at `place` of a new cluster with these peer URLs.
+/// The replica of the member with the index `place`, in a new cluster with these peer URLs.
 pub(super) fn replica(
     urls: &[String],
     place: usize,

@@ -33,8 +33,8 @@ fn lines(answer: &str) -> Vec<String> {
 
 const WATCH: &str = r#"{"create_request":{"key":"YQ==","range_end":"Yg=="}}"#;
 
-/// Otherwise a client that resumes after the header's revision would lose the events of the
-/// following responses.
+/// A response's header must not name a revision whose events are still to be sent. A client that resumes
+/// after the header's revision would lose those events.
 #[test]
 fn a_header_does_not_pass_events_that_are_still_to_come() {
     let mut driver = Driver::new();
@@ -273,7 +273,8 @@ impl Caller {
     }
 }
 
-/// In etcd, a watch continues after its user has lost the permission or was deleted.
+/// A watch is canceled when its user may no longer read the keys. This differs from etcd, where a watch
+/// continues after its user has lost the permission or was deleted.
 #[test]
 fn a_watch_ends_with_the_right_to_read_and_not_with_the_token() {
     let mut caller = Caller { driver: Driver::new(), connections: 10 };
@@ -348,7 +349,8 @@ fn no_password_opens_an_account_that_has_only_a_hash() {
     caller.log_in("b");
 }
 
-/// A leader change after an observer's token has expired must not crash the member.
+/// A client observes an election until after its token has expired. A change of that election's leader must
+/// not crash the member then.
 #[test]
 fn who_observes_for_longer_than_his_token_lasts_is_told_so() {
     let mut caller = Caller { driver: Driver::new(), connections: 10 };

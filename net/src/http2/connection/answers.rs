@@ -120,7 +120,8 @@ impl Connection {
         }
     }
 
-    /// Marks a pull as served, if this stream is at the front of `pulled`.
+    /// Records that a stream has got the piece it was waiting for: removes it from the queue `pulled`, if it
+    /// is at the front.
     pub(super) fn give(&mut self, id: u32) {
         let was_asked = self.pulled.pop_front_if(|first| *first == id).is_some();
         if let Some(stream) = self.streams.get_mut(&id).filter(|_| was_asked) {

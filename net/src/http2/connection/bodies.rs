@@ -130,7 +130,7 @@ impl Connection {
         self.held_bytes -= stream.held_bytes();
         let (before, events) = (self.events.len(), &mut self.events);
         let ended = stream.incoming.end(|told| events.push_back(event(id, told)));
-        // Messages may still wait in its inbox.
+        // Count the stream's memory again: it may still hold messages that its call has not taken yet.
         self.held_bytes += stream.held_bytes();
         self.held_bytes += self.events.range(before..).map(event_bytes).sum::<usize>();
         if let Err(refusal) = ended {

@@ -22,7 +22,8 @@ const PARKED_BYTES_MAX: u64 = 256 << 20;
 const UNKNOWN_BYTES: u64 = 2 << 20;
 /// How many large responses are sent at a time. Each of them buffers some encoded data.
 pub(super) const SENT_MAX: usize = 64;
-/// A response is canceled if its client has left it no window for a minute.
+/// How often stalled responses are searched for. A response is canceled after `IDLE_CHECKS_MAX` checks in a
+/// row (a minute) have found it without a flow-control window.
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
 const IDLE_CHECKS_MAX: u8 = 4;
 

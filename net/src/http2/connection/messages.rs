@@ -1,4 +1,4 @@
-//! Messages that wait until their call can take them.
+//! Buffers a client's gRPC messages until the handler of their call can take them.
 //!
 //! They are kept in the stream's inbox, and the stream's window is not replenished meanwhile. A client that
 //! sends faster than it is served, or than it reads responses, can therefore fill only one window.
@@ -21,7 +21,8 @@ impl Connection {
         }
     }
 
-    /// Defers a request, and its later messages, until its class has capacity.
+    /// Defers a request, and its later messages, until fewer responses are pending for its class of requests
+    /// (such as writes or lists).
     pub(super) fn put_off(&mut self, class: Class, request: Event) {
         if let Event::Request(StreamId(id), _) = &request {
             self.hold_messages(*id, true);

@@ -99,7 +99,8 @@ static BY_FIRST_BYTE: [(u16, u32); 256] = {
     table
 };
 
-/// The symbol that 32 bits begin with, and the length of its code. The code is complete: there is one.
+/// The symbol that these 32 bits begin with, and the length of its code. Every bit pattern begins with some
+/// symbol's code, so this cannot fail.
 const fn first_symbol(ahead: u64) -> (u16, u32) {
     let mut shorter = 0;
     while ahead >= ROWS[shorter].limit {

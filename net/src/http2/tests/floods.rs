@@ -205,7 +205,8 @@ fn small_calls_pass_large_responses() {
     let get = ("KV/Range", &b"\x0a\x01a"[..]);
     let list_in_txn = ("KV/Txn", &b"\x12\x08\x0a\x06\x0a\x01a\x12\x01z"[..]);
     let put_in_txn = ("KV/Txn", &b"\x12\x05\x12\x03\x0a\x01a"[..]);
-    // The request class of these transactions reaches its limit, and that of the gets does not.
+    // Each class of requests has its own limit on large responses. The 1,100 transactions reach theirs, and
+    // the 200 gets do not.
     for n in 0..1_300 {
         send(&mut server, 2 * n + 1, if n < 200 { get } else { list_in_txn }, true);
     }
@@ -218,7 +219,7 @@ fn small_calls_pass_large_responses() {
     server.receive(NOW, &frame(8, 0, 0, &100_u32.to_be_bytes()));
     assert_eq!(streams(&mut server, 0)[..3], [3_001, 3_003, 3_005]);
     server.check();
-    // The first of these is being sent, and the second is parked.
+    // Reset two streams: the response of stream 1 is being sent, and that of stream 301 still waits to begin.
     for stream in [1, 301] {
         server.receive(NOW, &frame(3, 0, stream, &[0, 0, 0, 8]));
         server.check();

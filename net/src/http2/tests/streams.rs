@@ -1,4 +1,8 @@
 //! Long-lived streaming calls, with backpressure in both directions.
+//!
+//! A *pulled* response body is requested from its producer whenever there is room to send more. It *sleeps*
+//! while the producer has no data. A stream's *inbox* holds the client's messages until the call can take
+//! them.
 
 use super::*;
 
@@ -112,7 +116,8 @@ fn messages_wait_in_order_while_their_call_takes_none() {
     assert_eq!(server.held_bytes(), empty);
 }
 
-/// Five bytes of input become an event of hundreds, so one read can queue megabytes.
+/// An empty message takes five bytes on the wire but hundreds as a queued event, so one read can queue
+/// megabytes. The server must then stop reading.
 #[test]
 fn a_client_that_says_more_than_is_heard_is_read_no_further() {
     let mut server = serving();

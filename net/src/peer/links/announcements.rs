@@ -122,8 +122,8 @@ impl Links {
         self.keys.is_given()
     }
 
-    /// Adds to the announcement just received from `by` that its history has removed this member. Version
-    /// 0.4.0 reports that only in its refusal.
+    /// Notes, on the announcement just received from `by`, that the sender's history has removed this member.
+    /// Version 0.4.0 reports a removal only in its refusal, not in the announcement.
     pub(super) fn note_removal(&mut self, by: MemberId) {
         let last = self.announcements.received.back_mut();
         if let Some(encounter) = last.filter(|it| it.route == Route::Address(by)) {
@@ -131,8 +131,8 @@ impl Links {
         }
     }
 
-    /// The latest time at or after which each voter of some quorum was heard from. None if no quorum is
-    /// connected.
+    /// When this member last had contact with a quorum: each voter of some quorum has been heard from at that
+    /// time or since. None if no quorum is connected.
     pub(crate) fn quorum_heard(&self, now: Instant) -> Option<Instant> {
         let voters = self.membership.members.values().filter(|it| !it.is_learner);
         let heard = |id: MemberId| {
@@ -146,8 +146,11 @@ impl Links {
         times.get(times.len() / 2).copied().flatten()
     }
 
-    /// Whether the messages on a connection are dropped. A peer of an earlier version does not know that
-    /// its history has yielded, so it must not get a quorum with this member's help.
+    /// Whether the messages on a connection are dropped, because this member's history has yielded and the
+    /// peer sends no announcements.
+    ///
+    /// Such a peer runs a version before 0.4.0 and cannot learn of the verdict. It would keep serving clients
+    /// if this member helped it to a quorum.
     pub(super) fn is_muted(&self, connection: ConnectionId) -> bool {
         self.announcements.has_yielded && self.announced(connection) == Announced::Nothing
     }
@@ -248,7 +251,8 @@ impl Links {
                 let is_listed = self.is_at_listed_address(id) && !self.keys.is_given();
                 (self.route_to(id), is_listed || self.is_proven(&sealed, RESPONSE, &found.hello))
             }
-            // The caller may run on a copy of the member's data, with verdicts from a recovery drill.
+            // Distrust a caller that is not the process that responded at the peer's URL. It may run on a
+            // copy of the peer's data, and carry verdicts from a test of disaster recovery.
             Role::Incoming(id, _) => {
                 let peer = self.peers.get(&id).filter(|peer| peer.up);
                 (
@@ -311,7 +315,7 @@ impl Links {
     }
 }
 
-/// The announcement that a standing amounts to, once it names a history.
+/// Builds an announcement from a peer's standing. None if the standing names no history yet.
 fn implied_by(
     standing: Standing,
     cluster: ClusterId,

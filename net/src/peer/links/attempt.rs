@@ -1,4 +1,5 @@
-//! Connection attempts to one peer on one lane, with exponential backoff.
+//! Connection attempts to one peer, with exponential backoff. Each *lane* (the connection for control
+//! messages, for entries or for snapshots) is dialed separately.
 
 use quorra_core::time::{Duration, Instant};
 

@@ -1,7 +1,8 @@
 //! Recognizes a link that passes only small packets, as with a wrong MTU.
 //!
-//! A large write that a follower forwards over such a link never reaches the leader's log, so the
-//! commit index shows nothing. But its connection times out while the control connection still works.
+//! A large write that a follower forwards over such a link never reaches the leader's log, so no replication
+//! lag reveals the problem. But the connection for entries and large writes times out, while the *control*
+//! connection, which carries small messages such as heartbeats, still works.
 
 use quorra_core::identity::MemberId;
 use quorra_core::time::{Duration, Instant};
@@ -11,7 +12,8 @@ use super::channel::Role;
 use crate::machine::ConnectionId;
 use crate::peer::handshake::Lane;
 
-/// Two ping intervals.
+/// The control connection counts as working if it has received something within this time: two ping
+/// intervals.
 const CONTROL_SILENCE_MAX: Duration = Duration::from_secs(2);
 
 impl Links {

@@ -21,8 +21,8 @@ pub(super) const GREETING_TIME: Duration = Duration::from_secs(4);
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// The read and write timeout.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
-/// The write timeout of the entries lane. On a slow link a full socket buffer takes seconds to drain, and a
-/// timeout would cause all queued entries to be retransmitted.
+/// The write timeout of the connection that carries log entries. On a slow link a full socket buffer takes
+/// seconds to drain, and a timeout would cause all queued entries to be retransmitted.
 const STALL_MAX: Duration = Duration::from_secs(20);
 
 /// A connection's buffers, timers and handshake state.

@@ -49,7 +49,7 @@ impl Links {
         self.exited.pop()
     }
 
-    /// Whether only a part of some entries has arrived on this connection.
+    /// Whether this is an incoming connection for log entries, on which a message has only partly arrived.
     pub(crate) fn is_within_entries(&self, connection: ConnectionId) -> bool {
         self.connections.get(&connection).is_some_and(|it| {
             matches!(it.role, Role::Incoming(_, Lane::Entries)) && !it.input.is_empty()

@@ -72,7 +72,8 @@ impl Links {
         (found.standing, found.hello) = (Hello::standing(&content), content);
         let refusal = self.judge(now, connection, &hello, false).err();
         let may_belong = match refusal {
-            // Members of different histories have a key in common only if an operator gave it.
+            // Members of different histories have different cluster keys. So the caller's proof can be
+            // verified only if both use `--peer-secret-file`.
             Some(Rejection::History(_)) => self.keys.is_given(),
             refusal => matches!(refusal, None | Some(Rejection::Unknown)),
         };
@@ -218,8 +219,9 @@ impl Links {
         peer.version = found.version;
         if found.proven {
             peer.newest = peer.newest.max(Some(hello.incarnation));
-            // Only from an authenticated peer: a forged position would make this member conclude that it has
-            // lost entries.
+            // The hello names the highest entry that this member ever acknowledged to the peer. Believe only
+            // an authenticated peer: a forged position would make this member conclude that it has lost
+            // entries.
             peer.acknowledged = peer.acknowledged.max(hello.mark());
         }
         peer.incoming.insert(hello.lane, connection);
@@ -291,7 +293,8 @@ impl Links {
         };
         let refusal = answer.value;
         if let Rejection::History(theirs) = refusal {
-            // Without a peer secret the two histories share no key, so a listed address is trusted instead.
+            // Without `--peer-secret-file`, two histories share no key that could authenticate the rejection.
+            // It is then trusted if the peer is in the member list.
             if is_believed || !(peer.newcomer || self.keys.is_given()) {
                 self.on_other_history(now, id, theirs);
                 if announced == Announced::Nothing {

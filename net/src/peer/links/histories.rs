@@ -126,8 +126,8 @@ impl Links {
             let source = self.log_source.filter(|_| !self.has_history())?;
             let conflict = source.conflict(&theirs);
             match source.stage {
-                // The log's sender had no cluster key then, and may have applied any since. So only the
-                // foundations can be compared.
+                // The peer that sent this member its first entries had no cluster key at that time, so its
+                // history is unknown. Only the foundations can be compared.
                 Stage::Initial { foundation, .. } => {
                     conflict.filter(|_| theirs.foundation().is_some_and(|it| it != foundation))
                 }
@@ -183,11 +183,12 @@ impl Links {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.foreign = Some(theirs);
         self.confirm(now, theirs);
-        // The hello may have been older than this member's present standing.
+        // This member's standing may have changed since it sent the hello, so check that there still is a
+        // conflict.
         let Some(conflict) = self.standing.conflict(&theirs) else { return };
         if let Some(peer) = self.peers.get_mut(&id).filter(|_| conflict == Conflict::Separate) {
-            // The stored position and incarnation came from another process at this address, or from another
-            // history.
+            // Forget what was recorded about this peer. It came from an earlier process at this address, or
+            // from another history.
             (peer.acknowledged, peer.seen) = (Position::default(), None);
         }
         self.orders.push_back(Order::OtherHistory { peer: id, ours: self.standing, theirs });
@@ -215,7 +216,7 @@ impl Links {
         has_one && self.standing.is_restored()
     }
 
-    /// See [`Self::reject_history`].
+    /// The history in which this member ran before it was restored: see [`Self::reject_history`].
     pub(crate) fn earlier_history(&self) -> Option<HistoryId> {
         self.earlier_history
     }

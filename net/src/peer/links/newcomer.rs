@@ -5,6 +5,9 @@
 //! removed, is dialed back at the URLs in its hello. It is a *newcomer* until it is listed or disconnects.
 //! This is safe because Raft checks votes and entries by term and log, not by sender. Only members count
 //! toward a quorum, and a leader accepts commands only from members.
+//!
+//! The *caller* is the member that dials, and its *hello* is its first handshake message. Module `belonging`
+//! authenticates it. An *incarnation* is the number of one start of a member.
 
 use std::collections::BTreeMap;
 

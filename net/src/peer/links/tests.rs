@@ -250,7 +250,8 @@ fn a_heartbeat_overtakes_a_full_window_of_entries() {
     assert_eq!(world.take_seen(), ["2 hears entries"; 16], "and nothing of them is lost");
 }
 
-/// If only the entries lane breaks, Raft must be notified, or the lost entries are never retransmitted.
+/// If only the connection for log entries breaks, Raft must be notified, or the lost entries are never
+/// retransmitted.
 #[test]
 fn a_lost_connection_for_entries_is_told_and_mended() {
     let mut world = World::new(&[1, 2]);
@@ -413,7 +414,7 @@ fn a_welcome_from_an_earlier_start_shows_a_copy_only_if_that_had_called_before()
         for call in calls {
             world.member(me).receive(now, call, earlier.output(call), &mark);
         }
-        // The later incarnation reconnects.
+        // The process from the member's later start reconnects.
         world.wires.clear();
         world.start(2, 2, &membership(&[1, 2]));
         world.run(STEP);

@@ -101,7 +101,7 @@ impl<'a, E: Environment, M: Member> Link<'a, E, M> {
             .await
     }
 
-    /// What is recorded about the source.
+    /// The last replicated observations about the source: see `observed`.
     pub(super) fn seen(&self) -> Observation {
         self.report().watch.as_ref().map(|watch| watch.observed.clone()).unwrap_or_default()
     }

@@ -1,4 +1,5 @@
-//! The leader's driver of a live import: it reads from the source, fences it, and watches it afterwards.
+//! Drives a live import of an etcd cluster, on the leader: copies its data, makes it read-only, and keeps
+//! checking it afterwards.
 //!
 //! The *source* is the etcd cluster that is being imported, and the *copy* is its data in this cluster. To
 //! finish, the import *fences* the source: it raises a CORRUPT alarm there, so that writes fail. A *session*
@@ -119,7 +120,8 @@ pub trait Connection {
     ) -> impl Future<Output = Result<Self::Events, CallError>>;
     /// Downloads a snapshot, and verifies its checksum.
     fn snapshot(&self) -> impl Future<Output = Result<Self::Snapshot, CallError>>;
-    /// The users of a new snapshot. The download goes on while the future is not polled.
+    /// Downloads a new snapshot and returns the users in it. The download continues even while the future is
+    /// not polled.
     fn users(&self) -> impl Future<Output = Result<Users, CallError>> + 'static;
     /// A warning about data that is not imported. Empty if there is none.
     fn left_behind(&self) -> String;

@@ -34,7 +34,8 @@ const POLL: Duration = Duration::from_millis(20);
 /// How often the source's compactions, users and alarms are read, and the pause after a failure.
 const INTERVAL: Duration = Duration::from_secs(1);
 const LEASE_INTERVAL: Duration = Duration::from_secs(30);
-/// The TTL of a lease that the source has already revoked. The deletion of its keys follows.
+/// The placeholder TTL for a lease that copied keys use, but that the source has already revoked. The
+/// deletion of those keys arrives with the source's later changes.
 const REVOKED_TTL: u64 = 2;
 const OTHER_FENCE: &str = "the source has another CORRUPT alarm, so it is damaged, or another cluster has \
                            imported it and may have newer writes. If neither is true, run \"etcdctl alarm \
@@ -78,7 +79,8 @@ async fn attempt<E: Environment, M: Member>(
     passwords_due: &mut Instant,
 ) -> Result<(), Stop> {
     let source = match Source::open(env, Some(link.report())).await {
-        // A load balancer drops a fenced source, and takes it back only when the fence is gone.
+        // A fenced source fails its health checks, so a load balancer stops routing to it. The fence must
+        // then be released at a member's own URL.
         Err(stop) if link.phase() == Phase::Releasing => {
             Source::open_fenced_member(env, link.report()).await.ok_or(stop)?
         }
@@ -186,8 +188,8 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         let (sample, seen) = (self.link.inspect().await?.sample, self.link.seen());
         let (revision, copied) =
             (self.source.header().await?.revision, self.link.report().revision);
-        // Record this, because a wiped or restored source would pass the check once its revision and Raft
-        // index have grown.
+        // Record a failure of this check permanently. A wiped or restored source would pass it later, once
+        // its revision and Raft index have grown.
         if revision < old_copy::newest_revision(self.link.report()) {
             self.link.record(|seen| seen.is_replaced = true).await?;
             return Err(gone_back(revision, self.link.report()));
@@ -223,8 +225,9 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
     async fn load(&mut self) -> Result<Changes<'a, E>, Stop> {
         let (source, connection) = (self.source, self.source.connection());
         self.check_history().await?;
-        // The old copy may be discarded only if the source continues it. In the phase `Loading` that is not
-        // so: a complete copy gets there only because its hash differed from the source's.
+        // The old copy may be discarded only if the source has all of its writes. That cannot be assumed in
+        // the phase `Loading`: a complete copy returns to that phase only if its hash differed from the
+        // source's.
         let differs = std::mem::take(&mut self.differs);
         let is_continued = self.is_proven && !differs && self.link.phase() == Phase::Following;
         let kept = old_copy::keep(self.env, self.link, is_continued).await?;
@@ -267,7 +270,8 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         self.access.loaded(users);
         self.link.step(self.all_leases()).await?;
         while let Some(step) = feed.next_step().map_err(damaged)? {
-            // The leases were listed after the snapshot, so any other one has been revoked.
+            // The leases were listed after the snapshot was taken. So a lease that the snapshot's keys use,
+            // and that the list lacks, has been revoked in between.
             let revoked =
                 Vec::from_iter(self.unknown_leases(&step).into_iter().map(|id| (id, REVOKED_TTL)));
             self.grant(revoked).await?;
@@ -455,8 +459,8 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
                     is_idle && self.source.alarms(self.link.report().fences()).await?.has_other;
                 check_due = self.env.now() + INTERVAL;
             }
-            // Skip this while fenced, because any step would briefly clear the reported `OTHER_FENCE`
-            // problem.
+            // Skip this while the source has a CORRUPT alarm that is not this import's. Any step would
+            // briefly clear the problem `OTHER_FENCE`, which reports that alarm to the operator.
             if self.env.now() >= leases_due && !is_fenced {
                 self.copy_leases().await?;
                 self.record_position().await?;
@@ -542,7 +546,8 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
             self.copy_leases().await?;
             Fingerprint::of(self.link).await
         };
-        // An error from the source must not cancel an exchange with the member halfway.
+        // Wrap the source's result in `Ok`. Otherwise its error would make `both` drop `copying` in the
+        // middle of a request to the local member.
         let (theirs, own) = both(async { Ok(source.hash().await) }, copying).await?;
         let theirs = theirs?;
         let own = match theirs.compact_revision > self.link.report().compact_revision {

@@ -98,8 +98,8 @@ pub(super) fn pair_of(kv: KeyValue) -> Pair {
 }
 
 impl<'a, E: Environment> Source<'a, E> {
-    /// Logs in at the first endpoint that serves linearizable reads. With a report, it has to be a member
-    /// of the cluster that the import began with.
+    /// Logs in at the first endpoint that serves linearizable reads. If `report` (the state of a running
+    /// import) is given, the endpoint must belong to the cluster that the import began with.
     ///
     /// # Errors
     /// Why the last endpoint could not be used.
@@ -438,7 +438,8 @@ impl<'a, E: Environment> Source<'a, E> {
         self.connection.watch(create).await.map_err(|error| error.describe("watch the source"))
     }
 
-    /// The compacted revision, if it is above this one. Only a canceled watch reports it cheaply.
+    /// The source's compacted revision, if it is above `known`. The only cheap way to get it is to watch from
+    /// a compacted revision, and read it from the cancellation.
     pub(super) async fn compaction_after(&self, known: i64) -> Result<Option<i64>, Stop> {
         let (revision, doing) = (known.max(1), "read the source's compacted revision");
         let request =

@@ -32,7 +32,8 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// The time that one check may spend on each of these: slipped writes, leases and metrics.
 const BUDGET: Duration = Duration::from_millis(500);
 const METRICS_INTERVAL: Duration = Duration::from_secs(5);
-/// How much later than before a lease must end to count as renewed. The source rounds to seconds.
+/// A lease counts as renewed if its expiry has moved at least this much later since the previous check. The
+/// margin is needed because the source rounds TTLs to seconds.
 const RENEWAL_MIN: Duration = Duration::from_millis(1_500);
 /// Longer keys of slipped writes are cut.
 const KEY_BYTES_MAX: usize = 256;
@@ -140,8 +141,8 @@ impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
         {
             return Ok(());
         }
-        // The operator may have ended the watch in order to disarm the fence. Then this exchange does not
-        // succeed, and the fence is not raised again.
+        // Check with the local member first: the operator may have ended the watch in order to disarm the
+        // fence. Then this call does not succeed, and the fence is not raised again.
         self.link.exchange(ImportNext::Report).await?;
         // Disarm first, because etcd 3.4 begins to reject writes only when its first CORRUPT alarm is raised.
         for fence in alarms.own {

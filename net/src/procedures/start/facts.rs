@@ -12,7 +12,8 @@ pub(super) struct Facts {
     /// The content of the file `incarnation`, which holds the number of the last start. None if it is
     /// missing.
     pub(super) last_start: Option<Vec<u8>>,
-    /// The directory was created with data already in it: by a restore, a takeover or a migration.
+    /// The directory was created with data already in it: by a restore, or by converting or migrating etcd's
+    /// data.
     pub(super) began_with_data: bool,
     pub(super) is_removed: bool,
     pub(super) record: Record,

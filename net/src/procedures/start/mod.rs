@@ -145,7 +145,8 @@ pub async fn start<D: Directory, P: Process<D>>(
     if facts.is_removed && (is_forced || is_first) {
         directory.records().remove(RecordFile::Removed).map_err(P::Error::from)?;
     }
-    // This reserves the space for a verdict. A full disk must not prevent the start.
+    // Writing the file `history` now reserves disk space for a later verdict. A failure is tolerated, because
+    // a full disk must not prevent the start.
     if let Err(error) = records::store_history(&mut directory.records(), &facts.record) {
         process
             .log(Level::Warning, &format!("cannot reserve space in the data directory: {error}"));

@@ -43,7 +43,8 @@ pub(super) struct Responses {
 pub(super) enum Next {
     /// Ask the members that the initial flags or `--join-history` name, and wait for them.
     AskAsNewcomer,
-    /// Ask the history of `--join-history` for a new ID. The data stays in place until there is one.
+    /// Ask the cluster whose history `--join-history` names for a new member ID. The local data stays in
+    /// place until that ID is granted.
     AskOtherHistory,
     /// Ask whether the cluster still runs.
     AskFormerPeers,

@@ -15,8 +15,8 @@ use crate::procedures::{
 };
 
 impl Probes {
-    /// The probe responses of a member that has no data and waits for its peers. They include the IDs with
-    /// which it would bootstrap, if it would.
+    /// What a member without data responds to health checks and peers while it waits. Unless it is to join an
+    /// existing cluster, `GET /members` reports the IDs with which it would bootstrap.
     #[must_use]
     pub fn of_newcomer(newcomer: &Newcomer) -> Self {
         let Bootstrap { cluster, member, .. } = newcomer.intended();

@@ -181,7 +181,7 @@ messages! {
         1 perm_type "permType": i32 as PermissionType,
         /// The first key.
         2 key: Bytes,
-        /// As in a range.
+        /// The end of the key range, as in `RangeRequest`.
         3 range_end: Bytes,
     }
 }

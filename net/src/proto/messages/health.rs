@@ -6,7 +6,7 @@ messages! {
     package "grpc.health.v1";
 
     HealthCheckRequest {
-        /// Empty is the whole server.
+        /// The service to check. An empty name means the whole server.
         1 service: String,
     }
 

@@ -10,7 +10,8 @@ messages! {
     RangeRequest {
         /// The first key.
         1 key: Bytes,
-        /// Empty: only the key. One zero byte: all keys from there. Else where the range ends.
+        /// The exclusive end of the range. Empty means only `key`, and one zero byte means all keys from
+        /// `key` on.
         2 range_end: Bytes,
         /// The maximum number of pairs to return. Unlimited if not positive.
         3 limit: i64,
@@ -81,9 +82,9 @@ messages! {
     }
 
     DeleteRangeRequest {
-        /// As in a range.
+        /// The first key, as in `RangeRequest`.
         1 key: Bytes,
-        /// As in a range.
+        /// The end of the key range, as in `RangeRequest`.
         2 range_end: Bytes,
         /// Return the deleted key-value pairs.
         3 prev_kv: bool,
@@ -109,9 +110,9 @@ messages! {
     Compare {
         1 result: i32 as CompareResult,
         2 target: i32 as ComparedField,
-        /// As in a range.
+        /// The first key, as in `RangeRequest`.
         3 key: Bytes,
-        /// As in a range.
+        /// The end of the key range, as in `RangeRequest`.
         64 range_end: Bytes,
         oneof target_union: CompareTarget {
             /// How often the key was put.

@@ -22,7 +22,7 @@ messages! {
     WatchCreateRequest {
         /// The first key.
         1 key: Bytes,
-        /// As in a range.
+        /// The end of the key range, as in `RangeRequest`.
         2 range_end: Bytes,
         /// The first revision to report. Zero means the next one.
         3 start_revision: i64,

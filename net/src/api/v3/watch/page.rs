@@ -1,4 +1,5 @@
-//! One batch of a watch stream's output, built when the connection has room. It is limited in size and work.
+//! A *page* is one batch of a watch stream's output, built when the connection has room. It is limited in
+//! bytes, and in *visits*: the changes in the store that are examined to fill it.
 
 use bytes::{Bytes, BytesMut};
 
@@ -34,7 +35,7 @@ impl Page {
         Self { format, header, bytes, events, visits: VISITS_MAX, large: None, out, messages: 0 }
     }
 
-    /// Whether the page has both room and visits left.
+    /// Whether the page is still below both its size limit and its limit on visits.
     pub(super) fn has_room(&self) -> bool {
         self.out.len() < self.bytes && self.visits > 0 && self.large.is_none()
     }

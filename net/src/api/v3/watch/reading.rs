@@ -1,4 +1,6 @@
 //! Reads events from the store, and encodes them once for consecutive identical watches of a stream.
+//!
+//! The work of a read is limited, and is counted in *visits*: roughly, the changes that it examines.
 
 use bytes::BytesMut;
 use quorra_core::plant::Bug;
@@ -9,7 +11,7 @@ use crate::api::v3::Format;
 use crate::json;
 use crate::proto::{self, WatchAnswer};
 
-/// Revisions in one answer at most (etcd).
+/// The most revisions in one response, as in etcd.
 const REVISIONS_MAX: usize = 1_000;
 /// This many operations of a revision count as one visit. They cost time even if they produce no output.
 const OPERATIONS_PER_VISIT: usize = 4;
@@ -35,7 +37,7 @@ pub(super) struct EncodedEvents {
     events: BytesMut,
     /// Where each event ends.
     ends: Vec<usize>,
-    /// Each revision that has events, and how many there are up to its end.
+    /// Each revision that has events, with the total number of events up to and including that revision.
     revisions: Vec<(i64, usize)>,
     /// Everything before this revision was read.
     pub(super) next: i64,
@@ -64,7 +66,7 @@ impl EncodedEvents {
         })
     }
 
-    /// Whether a read of about `bytes` would take all of these events.
+    /// Whether a new read with a size limit of about `bytes` would also return all of these events.
     pub(super) fn fit(&self, bytes: usize) -> bool {
         self.revisions.iter().nth_back(1).is_none_or(|(_, events)| self.ends[events - 1] < bytes)
     }

@@ -2,6 +2,8 @@
 //!
 //! In each batch of output, a stream searches this cache only for its first read, and adds only its last
 //! read. So a stream with thousands of different watches pays for one search.
+//!
+//! A *read* is the encoded events that one watch has fetched from the store in one go.
 
 use super::reading::{EncodedEvents, Wanted};
 use crate::api::v3::Format;
@@ -20,7 +22,7 @@ pub(crate) struct SharedEvents {
 }
 
 impl SharedEvents {
-    /// Takes the result that a read of about `bytes` would have.
+    /// Removes and returns a cached read of the wanted events, if one fits a size limit of about `bytes`.
     pub(super) fn take(
         &mut self,
         wanted: Wanted<'_>,
@@ -32,7 +34,7 @@ impl SharedEvents {
         Some(self.reads.remove(at).1)
     }
 
-    /// Keeps a read if it has reached the revision `shown`.
+    /// Caches a read if it has events and has reached `shown`, the newest revision that clients can see.
     pub(super) fn offer(&mut self, events: EncodedEvents, format: Format, shown: i64) {
         if events.is_empty() || events.next <= shown {
             return;

@@ -1,4 +1,7 @@
 //! Peers whose handshake names no history, as in versions before 0.3.0.
+//!
+//! A *history* is one line of committed log entries, begun by a bootstrap, a restore or
+//! `--force-new-cluster`.
 
 use quorra_core::history::{Foundation, HistoryId, Root, Stage, Standing};
 

@@ -1,4 +1,8 @@
 //! Tests of peer authentication.
+//!
+//! A *hello* is the first handshake message. It names its sender's *incarnation*, which grows with each
+//! start. A process stops as *superseded* if a peer has seen a later incarnation of the same member. Members
+//! authenticate with the *cluster key*, which the Raft log replicates.
 
 use super::*;
 
@@ -110,7 +114,8 @@ fn a_young_cluster_comes_to_its_key_unnoticed() {
     assert!(matches!(&seen[..], [line] if line.contains("is not in the member list")), "{seen:?}");
 }
 
-/// The member knows none of the current members. Without a key, it first waits for a listed peer.
+/// Member 1 has an outdated member list, which has none of its current peers. With the cluster key it accepts
+/// them at once. Without the key it does so only after waiting in vain for a listed peer.
 #[test]
 fn a_member_that_was_away_while_all_others_were_replaced_is_found() {
     for (key, seconds) in [(Some(PeerKey::of_text(b"drawn")), 2), (None, 30)] {

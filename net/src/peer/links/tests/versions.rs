@@ -4,7 +4,8 @@ use format::Level::{One, Two};
 
 use super::*;
 
-/// What two members report after a while, given the level that each uses and supports.
+/// What two members report after trying to connect. Each has a pair of format levels (versions of the wire
+/// format): the one that it uses, and the highest that it supports.
 fn meet(levels: [(format::Level, format::Level); 2], removed: &[u64]) -> Vec<String> {
     let mut world = World::new(&[1, 2]);
     for (id, (in_use, supported)) in (1..).zip(levels) {
