@@ -1,4 +1,5 @@
-//! The run-time switch for mutants. `sim/mutants/run` adds it to a scratch copy of `quorra-core`.
+//! The run-time switch for mutants: deliberate bugs that the simulator should detect. `sim/mutants/run` adds
+//! this file to a scratch copy of `quorra-core`.
 //!
 //! `QUORRA_MUTANTS` lists the numbers of the active mutants. Active or not, each mutant reports on
 //! standard error when it is first reached, and when it would first make a difference.
@@ -25,7 +26,7 @@ fn report(flag: &AtomicBool, event: &str, mutant: usize) {
     }
 }
 
-/// Whether the mutant is active. Reaching it triggers it.
+/// Whether the mutant is active. Also reports it as triggered, which means that it would make a difference.
 pub fn is_active(mutant: usize) -> bool {
     report(&TRIGGERED[mutant], "triggered", mutant);
     ACTIVE.contains(&mutant)

@@ -46,8 +46,8 @@ pub(crate) struct Target {
     pub(crate) failure_rate: u64,
     /// The target rejects any write, even an empty one, after which it would hold more bytes than this.
     pub(crate) quota: Option<usize>,
-    /// The quota has rejected a floor marker, the empty file that records up to which index retention
-    /// deletes. So the deletions may look like data loss until such a marker is stored.
+    /// Retention has deleted files although the quota rejected its *floor marker*, the empty file that
+    /// records up to which index it deletes. Without that marker, the deletions may look like data loss.
     pub(crate) lacks_floor: bool,
     /// For this many nanoseconds after its creation, an object can be neither deleted nor replaced.
     pub(crate) protection: u64,

@@ -94,7 +94,7 @@ pub(super) struct Connection {
     pub(super) has_output: bool,
     /// Whether any bytes were written since `end_closing` last checked for a stall.
     pub(super) has_moved: bool,
-    /// The bytes of the last call of [`Self::send`] that found the socket writable.
+    /// How many bytes [`Self::send`] wrote the last time that it found the socket writable.
     sent: usize,
     readable: bool,
     writable: bool,

@@ -55,7 +55,7 @@ impl<'a> EarlyProbes<'a> {
         }
     }
 
-    /// For a member that waits for its peers. It serves all these listeners.
+    /// Answers probes on all of `listeners`, for a member that is waiting for its peers.
     pub(crate) fn serving(
         listeners: impl IntoIterator<Item = &'a mut Listening>,
         members: Option<String>,
@@ -100,7 +100,7 @@ impl<'a> EarlyProbes<'a> {
 }
 
 impl Caller {
-    /// Adds what has arrived to the head. None if the connection has ended or failed.
+    /// Appends newly arrived bytes to the HTTP request head. `None` if the connection has ended or failed.
     fn receive(&mut self) -> Option<()> {
         let mut bytes = Vec::new();
         let room = HEAD_BYTES_MAX.saturating_sub(self.head.len()) as u64;
@@ -139,7 +139,8 @@ impl Caller {
         }
     }
 
-    /// Reads what has arrived, and answers a complete request.
+    /// Reads what has arrived, and responds if the request is complete. Returns whether to keep waiting for
+    /// the rest of the request.
     fn is_waiting(&mut self, reason: &dyn Display, members: Option<&str>) -> bool {
         let is_open = self.receive().is_some();
         let head = String::from_utf8_lossy(&self.head).into_owned();

@@ -4,8 +4,8 @@
 //! for peer listeners and one for all others run the handshakes, and pass established connections to the
 //! reactor. A flood of clients delays other clients, but not heartbeats or peers that reconnect.
 //!
-//! An idle connection is cheaper to open than to keep, so it is the first to be evicted when new connections
-//! need its slot.
+//! A connection is *idle* if it has not sent a complete `ClientHello`, or was refused. Closing it wastes no
+//! handshake work, so it is the first to be evicted when new connections need its slot.
 //!
 //! # Invariants
 //! - The number of handshakes is limited. A new one evicts the oldest connection that has not sent a complete
@@ -95,8 +95,8 @@ impl Handshakes {
         Ok(handshakes)
     }
 
-    /// The next established connection. A turn can safely drain the queue, because the reactor takes over
-    /// connections faster than handshakes produce them.
+    /// The next established connection. The event loop can call this until it returns `None` without getting
+    /// stuck, because it takes over connections faster than handshakes produce them.
     pub(super) fn next(&self) -> Option<NewConnection> {
         self.new_connections.try_recv().ok()
     }

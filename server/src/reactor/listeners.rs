@@ -19,7 +19,7 @@ use super::socket::Socket;
 use crate::transport::tls::{ClientTls, ServerTls};
 use crate::transport::urls::{Scheme, Url};
 
-/// The most connections that one listener accepts in a turn before others are served.
+/// The most connections that one listener accepts per event-loop iteration, so that others are served too.
 pub(super) const ACCEPTED_MAX: usize = 128;
 /// The listen backlog. The kernel may cap it at a lower value.
 const WAITING_MAX: i32 = 4096;

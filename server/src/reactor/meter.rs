@@ -6,7 +6,8 @@ use quorra_net::host::{Step, Steps};
 /// The minimum interval between stall warnings, because an overloaded machine stalls often.
 const TOLD_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A step that takes this long is logged, as a slow apply is in etcd. The metric counts from 5 ms on.
+/// A step that takes this long is logged, as a slow apply is in etcd. The stall metric has a lower threshold
+/// of 5 ms.
 const WARNING_DURATION: Duration = Duration::from_millis(100);
 
 /// Times the steps of the event loop.

@@ -134,9 +134,9 @@ pub struct Reactor<M> {
     memory: Option<MemorySampler>,
     /// None unless calls are traced.
     exporter: Option<Exporter>,
-    /// None without certificates.
+    /// Receives the earliest expiry of the member's certificates. `None` if it has no certificates.
     expiry: Option<Receiver<Expiry>>,
-    /// None without a data directory.
+    /// Lists the old data that repairs have kept in `member/set-aside`. `None` without a data directory.
     set_aside: Option<SetAsideListings>,
 }
 

@@ -57,7 +57,8 @@ impl MemberTls {
             clients: server(Listener::Client, &clients, &[client_urls, metrics_urls].concat())?,
             peers: server(Listener::Peer, &peers, peer_urls)?,
             dialing: dialing(&peers)?.map(|tls| match &config.service_records {
-                // As in etcd, verify the discovery domain: a public CA certifies it, not each member.
+                // As in etcd, require the DNS discovery domain in peer certificates: a public CA certifies
+                // that domain, and not the host name of each member.
                 Some(records) if peers.trusted_ca_file.is_none() => {
                     tls.with_server_name(records.domain.clone())
                 }

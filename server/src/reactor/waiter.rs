@@ -1,8 +1,8 @@
 //! The reactor's poll, and its wakeups by other threads, signals and a timer.
 //!
-//! A poll with a timeout makes the kernel start and cancel a timer, twice for every write. Instead, one timer
-//! stays armed and is only ever moved earlier. So a wait may end before its deadline, and ends at most
-//! [`GRAIN`] after it.
+//! A poll with a timeout makes the kernel start and cancel a timer, and the loop polls twice for every client
+//! write. Instead, one timer stays armed and is only ever moved earlier. So a wait may end before its
+//! deadline, and ends at most [`GRAIN`] after it.
 
 use std::io;
 use std::sync::Arc;

@@ -76,8 +76,10 @@ impl Wanted {
         self.load_with(&Access::default(), None)
     }
 
-    /// Like `load`, but prefers the series that `cluster` wrote, unless the point is older than those. It is
-    /// used to restore v3 keys into that cluster, so errors suggest `--at-revision`.
+    /// Like `load`, but prefers the series that `cluster` wrote, unless the wanted point is older than those
+    /// series.
+    ///
+    /// This is used to restore v3 keys into that cluster, so errors suggest `--at-revision`.
     ///
     /// # Errors
     /// See [`Self::load`].
@@ -110,11 +112,11 @@ impl Wanted {
         let scope = if request.prefer.is_some() { Scope::V3Keys } else { Scope::Everything };
         let empty = Refusal::Incomplete(RestoreError::TooEarly(None));
         let recovered = match request.restore_or_offer(&mut target) {
-            // The same URL can name a prefix or an object.
+            // No backup exists below this bucket URL, so it may name a single snapshot file instead.
             Err(refused) if is_bucket && *refused.refusal == empty => {
                 return self.read_file(access)?.ok_or_else(|| describe(&refused, scope));
             }
-            // Reading one object needs no permission to list.
+            // The bucket cannot be listed, but a single snapshot file can be read without that permission.
             Err(refused)
                 if is_bucket
                     && matches!(*refused.refusal, Refusal::Unlisted(_))
@@ -125,7 +127,8 @@ impl Wanted {
             result => result.map_err(|refused| describe(&refused, scope))?,
         };
         let mut warnings = warnings(&recovered, target.has_key());
-        // The default is the end of the newest history, which has no descendants.
+        // Warn about omitted writes of histories that descend from the restored one. The default point needs
+        // no such warning: it is the end of the newest history, which has no descendants.
         if scope == Scope::Everything && (request.goal != Goal::Latest || request.series.is_some())
         {
             warnings.extend(omitted_of_descendants(&mut target, recovered.series, request.except));

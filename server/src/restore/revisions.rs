@@ -23,7 +23,8 @@ pub enum Revisions {
 
 /// How far the revision is raised.
 pub(super) struct Raise {
-    /// No revision in the member's own backup target is higher.
+    /// An upper bound on the revisions in the member's own backup target (`--backup-to`). Zero if that is
+    /// unknown, or is the backup being restored.
     seen: u64,
     bump: u64,
     /// Set if an earlier restore of this data cannot be ruled out, so that revisions may repeat.

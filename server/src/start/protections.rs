@@ -24,7 +24,8 @@ use crate::transport::tls::files;
 const INTERVAL: Duration = Duration::from_secs(1);
 const UNSET: &str = "unset";
 
-/// By flag. Members of different versions are compared, so a summary's text must never change.
+/// The summary of each setting, by flag name. Members of different versions are compared, so a summary's text
+/// must never change.
 type Summaries = BTreeMap<&'static str, String>;
 type Summarize = fn(&Path) -> Option<String>;
 

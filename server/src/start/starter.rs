@@ -33,7 +33,7 @@ use crate::transport::urls::{self, Url};
 pub(super) enum NoMember {
     #[error(transparent)]
     Failed(StartError),
-    /// The process becomes a proxy for these peers.
+    /// Discovery found that the cluster is already full, so the process becomes a proxy for these peers.
     #[error("the discovered cluster is full")]
     Proxy(Vec<Url>),
 }

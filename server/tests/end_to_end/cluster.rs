@@ -17,7 +17,7 @@ use crate::binaries;
 
 /// How long anything that must happen may take on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
-/// How long one request may take: longer than a member waits for its cluster.
+/// How long one request may take. It exceeds the member's own request timeout.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// A temporary directory that is deleted when dropped.

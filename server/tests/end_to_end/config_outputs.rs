@@ -53,7 +53,7 @@ fn a_mounted_file_is_written_in_place_and_reloaded_only_after_a_change() {
 fn a_first_process_reaps_orphans() {
     let cluster = &Cluster::start("render-init", 1);
     check(cluster, "put /app/a 1", 0, "OK");
-    // `kill -0` also finds a zombie.
+    // `kill -0` also succeeds for a zombie, so this loop ends only if quorractl, as PID 1, reaps the orphan.
     write(cluster, "wait", "pid=$(sleep 0.1 & echo $!); while kill -0 $pid; do sleep 0.1; done");
     for line in ["render --watch --to out --reload '(sh wait; kill $PPID) &'", "exec -- sh wait"] {
         let line = line.replacen(' ', " --prefix /app/ ", 1);

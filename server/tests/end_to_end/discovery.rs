@@ -130,7 +130,7 @@ fn who_comes_too_late_or_twice_is_told_so_and_leaves_no_data() {
     first.start();
     assert_eq!(first.wait_for_end().code(), Some(1));
     drop(taken);
-    // That start did not use up the registration.
+    // The failed start must not have registered with the discovery service, which a member can do only once.
     first.start();
     first.wait_until_healthy();
     second.start();

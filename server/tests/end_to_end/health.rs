@@ -100,7 +100,7 @@ fn a_dead_member_is_behind_and_its_host_is_named() {
     let mut cluster = Cluster::start("dead-member", 3);
     let leader = cluster.wait_for_leader();
     let (endpoint, dead) = (cluster.members[leader].client.to_string(), (leader + 1) % 3);
-    // The leader must have received the member's status before it is killed.
+    // Kill the follower only after the leader has received that follower's status.
     let shown = || {
         let overview = quorractl(&endpoint, &["top", "--once", "-w", "json"]).0;
         serde_json::from_str::<Value>(&overview).expect(&overview)["members"][dead].clone()

@@ -1,4 +1,7 @@
 //! Members with equal IDs but different histories stay apart.
+//!
+//! A *history* is one line of committed log entries, begun by a bootstrap, a restore or
+//! `--force-new-cluster`.
 
 use std::fs;
 

@@ -269,7 +269,7 @@ fn a_lost_host_keeps_its_data_in_place_until_the_secure_cluster_accepts_it() {
     start(&mut survivor, "force-new-cluster: true");
     admin("ctl put key new");
     start(&mut lost, "");
-    // The member exits once it has stored the verdict between the two histories.
+    // The member's log history conflicts with its peers'. It exits once it has recorded which one gives way.
     lost.wait_for_end();
     let log = lost.log();
     let after = |start| {

@@ -251,7 +251,8 @@ fn undo_keeps_leases_and_neither_breaks_nor_revives_a_lock() {
     assert_eq!(say("get /l", 0), "", "it has kept its lease");
 }
 
-/// Keys are read a range at a time, whether those that have changed lie together or far apart.
+/// `undo` reads keys one range at a time. It must find the changed keys whether they are adjacent or far
+/// apart.
 #[test]
 fn undo_finds_what_has_changed_among_what_has_not() {
     let cluster = Cluster::start("insight_ranges", 1);

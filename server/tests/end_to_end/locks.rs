@@ -141,7 +141,8 @@ fn a_job_ends_if_its_holder_and_its_watchdog_fail_together() {
     // One child is an orphan with its own session and no environment.
     let script = "echo $PPID; echo $$; (env -i $0 sleep 600 & echo $!); sleep 600 & echo $!; \
                   echo started; wait";
-    // Only Linux has a timer that kills a frozen watchdog.
+    // The *watchdog* is quorractl's helper process that supervises the job. Only Linux has a timer that kills
+    // the watchdog while it is frozen.
     let frozen = cfg!(not(portable)).then_some(("frozen", Signal::STOP));
     for (name, signal) in [("killed", Signal::KILL)].into_iter().chain(frozen) {
         let line = ["lock", "--ttl=6", name, "--", "sh", "-c", script, DETACH];
@@ -149,7 +150,7 @@ fn a_job_ends_if_its_holder_and_its_watchdog_fail_together() {
         holder.wait_for_text("started");
         let pids: Vec<u32> = holder.output().lines().filter_map(|it| it.parse().ok()).collect();
         assert_eq!(pids.len(), 4);
-        // Both are stopped first, so that neither reacts to the death of the other.
+        // Freeze both the watchdog and quorractl first, so that neither reacts to the death of the other.
         for signal in [Signal::STOP, signal] {
             for victim in [pids[0], holder.id()] {
                 let victim = Pid::from_raw(victim.cast_signed()).expect("a PID");

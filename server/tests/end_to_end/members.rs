@@ -203,7 +203,7 @@ fn a_newcomer_catches_up_by_a_snapshot() {
     add(&cluster, 0, &urls[1]);
     let mut late = newcomer(&cluster, "late", &urls[0], &urls[1]);
     late.start();
-    // On a busy machine, 267 MB take longer than one wait allows.
+    // On a busy machine, the 267 MB snapshot takes longer than one `wait_for` allows, so wait in stages.
     for reports in [4, 8, 12, 16] {
         let has_advanced = || late.log().matches("installing a snapshot").count() >= reports;
         wait_for("the snapshot to advance", || (late.is_healthy() || has_advanced()).then_some(()));
@@ -382,7 +382,8 @@ fn the_last_of_a_lost_cluster_begins_again_alone() {
     let members = last.json("/v2/members").expect("it serves");
     let id = id_of(&last, &last.name);
     cluster.members.iter_mut().for_each(Member::kill);
-    // A write that fails this way may be in the log, and a forced start keeps the whole log.
+    // A write that fails for lack of quorum may still be in the log, all of which `--force-new-cluster`
+    // keeps.
     Api::V3.put(&last, "undecided/1", "x").expect_err("nobody is left to agree");
     last.terminate();
     let mut last = last.with(&["--force-new-cluster"]);

@@ -1,4 +1,7 @@
 //! When two histories meet, one stops serving. The tests follow the advice in its log literally.
+//!
+//! A *history* is one line of committed log entries, begun by a bootstrap, a restore or a *forced start*
+//! (`--force-new-cluster`). Two histories *meet* when their members connect to each other.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -202,7 +205,8 @@ fn a_late_restored_host_with_one_peer_joins_when_the_operator_confirms() {
     restart_as_advised(late, "join-history");
     assert_eq!(local_value(late), "later");
 
-    // `--join-history` stays in the flags, and the next restore leaves out the first member.
+    // Restore again, without the first member. `late` still has `--join-history` from the previous restore in
+    // its flags, and must now ignore it.
     for member in [&mut *late, &mut *second] {
         restore(member, &file);
     }
@@ -251,7 +255,8 @@ fn a_removed_member_serves_after_an_interrupted_forced_start() {
     member.start_with(&["--force-new-cluster".into()]);
     member.wait_until_healthy();
     member.kill();
-    // A forced start changes these two files after its WAL. Reverting them simulates a crash in between.
+    // A forced start first writes its WAL, and then changes these two files. Reverting the files simulates a
+    // crash between the two steps.
     fs::write(&removed, "").expect("the directory is writable");
     fs::write(history, record).expect("the directory is writable");
 

@@ -24,7 +24,7 @@ fn a_job_keeps_its_lock_while_one_member_hangs() {
     let leader = cluster.wait_for_leader();
     let [hung, other] = [1, 2].map(|offset| &cluster.members[(leader + offset) % 3]);
     let endpoints = format!("{},{}", hung.client, other.client);
-    // The second job ends long before its next renewal.
+    // The job with the long TTL ends before its next lease renewal could reveal that the member hangs.
     let holders = ["--ttl=12", "--ttl=600"].map(|ttl| {
         let line = ["--debug", "lock", ttl, &format!("job/{ttl}"), "--", "sh", "-c", JOB];
         let holder = Background::start_at(&cluster, &endpoints, ttl, &line);

@@ -63,7 +63,8 @@ pub(crate) fn intercepting_each(
             {}
             let _closed = to.shutdown(Shutdown::Both);
         };
-        // A gRPC response begins with a HEADERS frame. Other frames may come before the commit.
+        // A gRPC response begins with a HEADERS frame. Other frames may arrive before the write is committed,
+        // so they must not make the relay close the connection.
         let has_headers = |mut frames: &[u8]| {
             while let [_, high, low, kind, ..] = *frames {
                 if kind == 1 {

@@ -186,9 +186,11 @@ fn a_backup_restores_at_every_point_and_is_continued() {
             for revision in revisions {
                 let report = restore(&["--at-revision", &revision.to_string()]);
                 assert_eq!(report["restored_revision"], revision);
-                // The report has a hash of the state.
+                // Restoring by time or by point name must give the same report, which has a hash of the
+                // state.
                 let time = report["time"].as_str().expect("a write has a time");
-                // A restore to a time also includes the empty entry of a later election.
+                // Ignore the point's name: a restore to a time also includes the empty entry of a later
+                // election.
                 let mut at_time = restore(&["--at-time", time]);
                 at_time["point"] = report["point"].clone();
                 assert_eq!(at_time, report);
@@ -240,8 +242,10 @@ fn an_upgrade_from_104d61e_is_finalized_at_its_deadline() {
     wait_for("level 4", || (upgrade(member, "status")["level"] == 4).then_some(()));
 }
 
-/// Starts on a directory that etcd used again after the takeover, and follows the nth command of the
-/// refusal. Returns the member, running.
+/// Starts a member on a directory that etcd used again after Quorra had converted it.
+///
+/// The member refuses to start, and suggests two shell commands. This runs the one at index `command`, and
+/// returns the cluster with the member running.
 fn choose(fixture: &str, command: usize) -> Cluster {
     let mut cluster = unpack(&format!("choice-{fixture}-{command}"), fixture);
     let member = &mut cluster.members[0];

@@ -1,5 +1,5 @@
-//! A refused restore suggests another restore point. That point must include every change in the backup up to
-//! it.
+//! A refused restore suggests another restore point. Restoring that point must give every change that the
+//! backup holds up to that point.
 
 use std::fs;
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -89,10 +89,11 @@ fn secret_file(cluster: &Cluster, name: &str, content: &str) -> String {
     directory.join(name).display().to_string()
 }
 
-/// Starts the only member at the debug level, with the secrets that need no feature to be used.
+/// Starts the only member with debug logging, and with the secrets that it accepts without further setup.
 fn start(cluster: &mut Cluster, flags: &[String]) {
     let peer_secret = secret_file(cluster, "peer", "a-long-peer-5ecret");
-    // Nothing listens at the URLs of other services, so their errors are searched too.
+    // Nothing listens at the URLs of external services. That provokes connection errors, which are searched
+    // for secrets too.
     let store = free_urls(1)[0].to_string();
     let member = &mut cluster.members[0];
     member.add_flags(&[

@@ -311,7 +311,8 @@ fn data_goes_to_etcd_and_comes_back() {
     let _not_in_later_releases = Api::V2.put(member, "v2/key", "value");
     let v2 = Api::V2.local_pairs(member, "v2/").unwrap_or_default();
     let expected = facts_by_etcdctl(&member.client);
-    // Once etcd has run, the embedded v2 store is stale.
+    // etcd keeps Quorra's v2 data in its database, but never updates it. So a restore must ignore that data
+    // once etcd has run.
     etcdctl("3", &member.client.address, &["snapshot", "save", &snapshot], "");
     let third = Cluster::new("snapshot-stale", 1);
     let said = self::restore(Path::new(&snapshot), &third.members[0], &third).expect("it is whole");

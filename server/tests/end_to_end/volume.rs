@@ -1,9 +1,9 @@
 //! A file system whose power can be cut: ext4 in an image, on a loop device.
 //!
-//! The cut is the kernel's own, made for such tests: `EXT4_IOC_SHUTDOWN` without a flush of the
-//! journal. From that moment nothing more reaches the device, and what was only in the page cache
-//! is gone when the image is mounted again. A device's own cache is not lost, and no sector torn:
-//! the simulator does that.
+//! The power cut is simulated with an ioctl made for such tests: `EXT4_IOC_SHUTDOWN` without a flush of the
+//! journal. From that moment nothing more reaches the device, and what was only in the page cache is gone
+//! when the image is mounted again. This neither loses a device's own cache nor tears sectors. The simulator
+//! covers those faults.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

@@ -1,5 +1,5 @@
-//! Sends the v2 corpus's requests to real servers. Each request has its own non-blocking connection, so that
-//! one thread can wait for any number of watches.
+//! Sends the recorded v2 requests of `conformance/v2` to real servers. Each request has its own non-blocking
+//! connection, so that one thread can wait for any number of watches.
 
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};

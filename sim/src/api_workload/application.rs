@@ -209,7 +209,7 @@ impl Checker {
                 let Some(event) = Rc::make_mut(&mut state.v2).expire(command.stamp) else { break };
                 self.ledger.v2_events.insert(event.index, (event, before));
                 self.counters.add("expireCount", 1);
-                // Readers may see the keys expire one by one.
+                // Record a state after each expired key, because a read may see only some of the expiries.
                 self.ledger.states.push(state.clone());
             },
             Body::Membership(_) | Body::Publish { .. } | Body::ClusterVersion(_) => {

@@ -32,7 +32,7 @@ impl Session<'_> {
     pub(super) fn connect(&mut self) {
         for connection in 0..2 * CONNECTIONS {
             let mut habits = Habits::draw(&mut self.world.chance);
-            // A client that reads late could exceed the member's limit on pings.
+            // Send no HTTP/2 pings: a client that delays its reads could exceed the member's limit on them.
             habits.pings = false;
             (habits.compresses, habits.has_no_table) =
                 (self.world.chance.per_mille(200), self.world.chance.per_mille(200));

@@ -230,7 +230,7 @@ impl Generated {
         });
     }
 
-    /// Allows the log to have this command once more.
+    /// Records that a client has requested this command, so that one more log entry with it is legitimate.
     fn expect(&mut self, command: Option<Body>, request: &Rc<Request>) {
         match self.requested.iter_mut().find(|it| Some(&it.0) == command.as_ref()) {
             Some(requested) => requested.1 += 1,

@@ -47,7 +47,7 @@ pub(super) struct Generator {
     pub(super) aim: Aim,
     pub(super) chance: Chance,
     pub(super) keys: u64,
-    /// How many values in 1,000 fill a flow-control window.
+    /// How many values in 1,000 are large enough to fill an HTTP/2 flow-control window.
     pub(super) large_values: u64,
     /// Every password that was drawn, by its hash. Passwords are unique, because a simulated hash has no salt
     /// that would make two hashes of one password differ.

@@ -30,7 +30,8 @@ struct Lifetime {
     promises: Vec<(u64, u64)>,
     latest_end: u64,
     expired: Option<u64>,
-    /// When the leader's term began, and the end that it gave the lease. A renewal may shorten that.
+    /// When the leader's term began, and the end that the new leader gave the lease. A renewal may move the
+    /// end to an earlier time.
     inherited: (u64, u64),
     /// When the last checkpoint was applied, and the remaining seconds in it. Zero seconds is a reset, which
     /// restores the full TTL after a renewal.
@@ -252,8 +253,8 @@ impl Leases {
 
     /// Checks that a lease whose TTL exceeds the checkpoint interval is checkpointed in time.
     ///
-    /// A checkpoint is due within one interval after the remaining time has fallen a full second below what a
-    /// new leader would give the lease.
+    /// A new leader would restart the lease with its last checkpointed TTL, or else its full TTL. Once the
+    /// remaining time is a full second below that value, a checkpoint is due within one interval.
     fn check_checkpointed(&self, lease: Index, now: u64) -> Verdict {
         let (lifetime, Some(interval)) = (&self.lifetimes[&lease], self.interval) else {
             return Ok(());

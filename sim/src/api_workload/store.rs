@@ -59,7 +59,7 @@ impl Revision {
 pub(super) struct Store {
     /// Every revision, even if compacted. Revision 1 is at index 0.
     revisions: Vec<Rc<Revision>>,
-    /// Every revision that it was compacted to, after an initial -1.
+    /// The revision of every compaction so far. The first element is -1, which stands for no compaction.
     pub(super) compactions: Vec<i64>,
     /// The entry that granted each lease.
     pub(super) leases: BTreeMap<i64, Index>,
@@ -125,7 +125,8 @@ impl Store {
         Ok(())
     }
 
-    /// Runs a valid request. The response's header has only a revision, and a transaction's is empty.
+    /// Runs a valid request. Only the revision is set in the response's header, and for a transaction the
+    /// header is empty.
     pub(super) fn execute(&mut self, op: &Op) -> Result<ResponseOpKind, Failure> {
         match op {
             // A negative revision is checked only within a transaction.

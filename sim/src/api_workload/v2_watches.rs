@@ -35,7 +35,8 @@ impl V2Watch {
         self.request.text("waitIndex").parse().ok().filter(|it| *it > 0).unwrap_or(index + 1)
     }
 
-    /// The member's index when the request arrived, as the response has it.
+    /// The member's v2 index when the request arrived, taken from `X-Etcd-Index` and checked against the
+    /// model.
     fn arrival(response: &Response, ledger: &Ledger, sent: Sent) -> Result<u64, Violation> {
         let index = response.number("x-etcd-index");
         one_of(&index, ledger.since(sent).iter().map(|state| Some(state.v2.index())))?;

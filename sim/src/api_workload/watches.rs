@@ -22,7 +22,7 @@ const NO_WATCH: i64 = -1;
 /// The size of a batch of progress notifications on one stream, and the member's pause after each.
 const NOTIFICATIONS: (u64, u64) = (1_000, SECOND / 10);
 
-/// A valid request for a watch has got its response.
+/// A valid request to create a watch, and whether the member has accepted or refused it.
 pub(super) struct Created {
     pub(super) request: WatchCreateRequest,
     pub(super) sent: Sent,

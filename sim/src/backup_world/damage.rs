@@ -41,9 +41,11 @@ impl BackupWorld {
         }
     }
 
-    /// Checks the deletions of one backup task of cluster `number`. The newest restorable index, and every
-    /// restorable write within `--backup-keep`, must remain restorable. A damaged file that remains counts as
-    /// intact only if the task could not know better: it is not empty, and no warning names it.
+    /// Checks the files that one backup task of cluster `number` has deleted. The newest restorable index,
+    /// and every restorable write within `--backup-keep`, must remain restorable.
+    ///
+    /// The task is not blamed for damage that it could not see. So a remaining damaged file counts as intact
+    /// if it is not empty and no warning names it.
     pub(super) fn check_kept_points(
         &self,
         number: usize,

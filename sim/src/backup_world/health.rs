@@ -144,8 +144,8 @@ impl BackupWorld {
                 let mut writes = self.model.histories[*number].all_writes();
                 let is_late =
                     |it: &Write| (revision..=*found).contains(&it.revision) && it.stamp > time;
-                // A child history's slow clock can stamp a write with a time at which its ancestor still
-                // ran. Restoring the ancestor is then correct.
+                // If a child history's clock is slow, its write can carry a time at which an ancestor history
+                // was still running. A restore to that time may then rightly choose the ancestor.
                 let mut later =
                     self.model.histories[*number + 1..].iter().flat_map(|it| &it.writes);
                 let is_ancestor = self.model.has_wrong_clocks
@@ -179,8 +179,9 @@ impl BackupWorld {
             Vec::from_iter(own.flat_map(|(series, _)| catalog.files_of(*series)))
         };
         let days = self.settings.safeguards.retention.days;
-        // Wrong clocks add calendar days, and so daily backups. To tell a daily backup's age, retention also
-        // keeps the last heartbeat file (a leader's periodic marker) of each later term.
+        // Retention keeps one full backup per calendar day, and wrong clocks spread backups over more days.
+        // To tell the age of such a backup, it also keeps the last heartbeat file (a leader's periodic
+        // marker) of each later term.
         let fulls = 3 + days * if self.model.has_wrong_clocks { 12 } else { 1 };
         let term = self.clusters[number].replicas().map(|it| it.raft().term().0).max();
         let most = 12 + 7 * fulls + days * 3 * term.unwrap_or(0) as usize;

@@ -1,8 +1,9 @@
 //! The backup world: several clusters, one after another and side by side, on one backup target.
 //!
-//! A run is a few episodes. In each, the operator may restore, fork or re-create a cluster. Then faults
-//! strike while restores are tried. Then the faults end, and each backup must be as good as its cluster
-//! reports. Disks and messages never fail here: the core world backs up under their faults.
+//! A run consists of a few episodes. In each, the simulated operator may restore, fork or re-create a
+//! cluster. Then faults strike while restores are tried. Then the faults end, and what each cluster reports
+//! about its backup must be true. Disks and messages never fail here, because another simulation (the core
+//! world) tests backups under those faults.
 
 mod advice;
 mod cluster;

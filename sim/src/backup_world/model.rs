@@ -53,10 +53,10 @@ pub(super) struct History {
     pub(super) knows_origin: bool,
     pub(super) begun: u64,
     pub(super) ended: Option<u64>,
-    /// The writes of its ancestors that it has begun with.
+    /// The writes that this history took over from its ancestors when it began.
     pub(super) inherited: Vec<Write>,
     pub(super) writes: Vec<Write>,
-    /// Each item with the index of the entry that created it, or zero if it came from a restore.
+    /// Each v2 directory, user or lease, with the index of the entry that created it (zero if restored).
     pub(super) items: Vec<(Index, Item)>,
     pub(super) revision: i64,
     pub(super) applied: Index,
@@ -168,7 +168,7 @@ impl Model {
         Self { window: window.saturating_sub(1_000_000), ..Self::default() }
     }
 
-    /// Whether the target has lost any of the files that show what it should hold.
+    /// Whether any `.meta` file was lost or damaged. These *notes* record what the target should hold.
     pub(super) fn has_lost_notes(&self) -> bool {
         self.harmed.iter().any(|name| name.ends_with(".meta"))
     }

@@ -14,7 +14,8 @@ use crate::check::Verdict;
 use crate::core_world::clock::Skew;
 use crate::faults::Fault;
 
-/// The kinds of faults that a seed has. The fewer there are, the fewer refused restores the checks excuse.
+/// The kinds of faults that are enabled in a run. With fewer kinds the checks are stricter, because a restore
+/// has fewer valid reasons to be refused.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Hazards {
     failure_rate: u64,
@@ -26,7 +27,7 @@ pub(super) struct Hazards {
     runs_full: bool,
     protects: bool,
     pub(super) forks: bool,
-    /// The cluster was upgraded, and stays at format level 2.
+    /// The cluster was upgraded from an older version, and still writes that version's data format (level 2).
     pub(super) old_format: bool,
 }
 

@@ -126,7 +126,8 @@ impl Model {
                             .is_some_and(|it| request.series.is_none() || it == found.series)
                 };
                 let owed = history.writes.iter().rfind(is_owed).map_or(0, |write| write.revision);
-                // Retention may have cut an earlier series down to a daily backup.
+                // Stored writes may be missing if `.meta` files were lost, or if a later series continues
+                // this one. Retention may then have deleted all of this series except a daily full backup.
                 let is_excused = self.has_lost_notes() || found.continued_in.is_some();
                 require(revision >= owed || is_excused, || format!("revision {owed} was stored"))?;
             }
@@ -174,8 +175,8 @@ impl Model {
         }
     }
 
-    /// Whether `child` descends from `ancestor`, and the ancestor had stopped backing up when its direct
-    /// descendant began to.
+    /// Whether `child` descends from `ancestor`, and the ancestor wrote its last periodic progress marker no
+    /// later than the next history in that line of descent stored its first backup file.
     fn has_succeeded(&self, child: &History, ancestor: usize) -> bool {
         child.parent().is_some_and(|parent| {
             match self.original(parent) == self.original(ancestor) {

@@ -18,8 +18,8 @@ impl BackupWorld {
         let Some((number, leader)) = found else { return Ok(()) };
         self.rotate_key();
         let mut patience = ROTATION_TIME;
-        // Sometimes restart the leader first. The next one learns from the `.meta` files in the target which
-        // key a full backup has, so none of them may be lost.
+        // Sometimes restart the leader first, unless a `.meta` file in the target was lost. The next leader
+        // needs those files to learn which key each full backup is encrypted with.
         if !self.model.has_lost_notes() && self.chance.per_mille(400) {
             self.note(format!("c{number} m{leader} restarts before it can store a full backup"));
             self.target.rejects_fulls = true;

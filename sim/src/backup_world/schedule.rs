@@ -13,8 +13,10 @@ use crate::check::{Rule, Verdict};
 
 /// The shortest pause before a failed task is repeated.
 const RETRY_PAUSE: u64 = SECOND / 4;
-/// The most failures allowed within `RETRY_PAUSE`: a log upload, a full backup, an audit and a verification
-/// can fail together, and a backup request repeats them.
+/// The most failed tasks that one member may have within `RETRY_PAUSE`.
+///
+/// Four tasks can fail together: a log upload, a full backup, an audit (a check for missing files) and a
+/// verification. An explicit request for a backup may repeat all four.
 const FAILURES_MAX: usize = 8;
 /// How late a task may be, if leadership is transferred when it is due.
 const SLACK: u64 = SECOND / 2;

@@ -31,8 +31,10 @@ pub(super) enum Payload {
 }
 
 impl Payload {
-    /// Decodes the data of an entry of type `kind`. A v3 request is dropped if it `is_in_database`.
-    /// What is kept is copied, so that it does not keep a whole WAL file in memory.
+    /// Decodes the data of an entry of type `kind`. A v3 request is dropped if etcd's database has already
+    /// applied it (`is_in_database`).
+    ///
+    /// The result is a copy, because a slice would keep a whole WAL file in memory.
     pub(super) fn decode(
         kind: u64,
         data: Bytes,

@@ -52,8 +52,8 @@ pub(crate) fn install_state(
     directory.finish()
 }
 
-/// Like `install_state`, for a restore. On failure it removes an empty `member/`, which would pass for a new
-/// member.
+/// Like `install_state`, for a restore. On failure it removes an empty `member/`, which a later start would
+/// mistake for the directory of a new member.
 pub(crate) fn install_restored(
     mut directory: DataDir,
     bootstrap: &Bootstrap,
@@ -63,7 +63,8 @@ pub(crate) fn install_restored(
     let installed = install_state(&mut directory, bootstrap, Bootstrap::FOUNDED_BEHIND, state);
     let member = directory.target().member.clone();
     if was_backed_up && installed.is_ok() {
-        // Without the file, `doctor` still reports a missing backup, so the restore need not fail.
+        // This marker records that the original cluster had a continuous backup. A failed write is ignored,
+        // because `quorractl doctor` reports a missing backup even without the marker.
         let _unmarked = std::fs::write(member.join(crate::jobs::backup::PARENT_BACKED_UP), "");
     }
     // This removes the lock file of a failed restore.

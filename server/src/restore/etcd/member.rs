@@ -40,8 +40,10 @@ pub(super) struct Imported {
     pub(super) last_request: Option<RequestId>,
 }
 
-/// Reads etcd's `snap` and `wal` directories, and changes nothing in them. One member of several is
-/// accepted only if it continues `alone`, or if all of them were just restored from one snapshot.
+/// Reads etcd's `snap` and `wal` directories, and changes nothing in them.
+///
+/// A member of a multi-member cluster is accepted only if it continues `alone` (`--force-new-cluster`), or if
+/// all members were just restored from one snapshot.
 pub(super) fn read(snap: &Path, wal: &Path, alone: bool) -> Result<Imported, String> {
     let path = snap.join("db");
     let locked = Snapshot::open(&path).map_err(|error| at(&path, error))?;

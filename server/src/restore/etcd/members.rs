@@ -107,8 +107,8 @@ impl Members {
     /// Applies a `raftpb.ConfChange`, and returns how many v2 indices etcd spends on it. etcd validates a
     /// change only when it applies it, so the WAL also holds changes that were rejected.
     ///
-    /// The limit on learners is a flag, and the files do not record it. A learner beyond the default
-    /// limit was accepted if the `database` knows it.
+    /// etcd's limit on learners is a flag, which its files do not record. So the addition of a second learner
+    /// counts as accepted only if `database` lists that learner as a current or removed member.
     pub(super) fn apply(
         &mut self,
         change: &Bytes,

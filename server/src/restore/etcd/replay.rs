@@ -45,8 +45,8 @@ mod field {
 /// etcd's default for `--bcrypt-cost`.
 const BCRYPT_COST: u32 = 10;
 
-/// The advice when an entry cannot be replayed. It includes a put, because etcd 3.4 saves its applied index
-/// only with a write.
+/// The advice when an entry cannot be replayed. It tells the operator to put a key, because etcd 3.4 saves
+/// its applied index only with a write.
 const ADVICE: &str = "Let etcd apply it: start etcd again (with the rest of its cluster, if it has \
     one), put any key, stop etcd with SIGTERM, and then start Quorra";
 

@@ -123,7 +123,7 @@ fn change_document(
     true
 }
 
-/// A request as a change of keys; none if it changes nothing.
+/// Converts a request into a write to the v2 keys. `None` if the request changes nothing.
 fn write(method: &Bytes, path: Path, request: &Message) -> Option<Write> {
     let value = request.text(4);
     let is = |field| request.number(field) == 1;

@@ -145,7 +145,8 @@ fn start(given: &ArgMatches, port: u16, signals: &mut Signals) -> io::Result<Sta
     }
 }
 
-/// Signals are passed on, and the cluster serves until the command has finished its own cleanup.
+/// Runs the user's command. Signals are forwarded to it, and the cluster keeps serving until it exits, so
+/// that its cleanup can still use the cluster.
 fn run_command(
     words: &[&OsString],
     cluster: &mut Cluster,

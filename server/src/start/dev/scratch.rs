@@ -47,7 +47,7 @@ impl Scratch {
         Ok(scratch)
     }
 
-    /// The cleaner also waits for a process that inherits this descriptor.
+    /// Duplicates the lock's descriptor. The cleaner also waits for any process that inherits the duplicate.
     pub(super) fn share_lock(&self) -> io::Result<File> {
         self.lock.try_clone()
     }

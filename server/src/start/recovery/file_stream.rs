@@ -51,7 +51,7 @@ impl Drop for Chunk {
 
 /// The threads end after this is dropped.
 pub(super) struct FileStream {
-    /// One for each thread. The first has the next chunk.
+    /// One channel per reader thread. The channel at the front delivers the next chunk.
     coming: VecDeque<Receiver<io::Result<Bytes>>>,
     /// The chunks from `start` on that have arrived.
     window: VecDeque<Bytes>,
@@ -140,7 +140,8 @@ impl Source {
         let direct =
             self.direct.as_ref().filter(|_| os::is_uncached(&self.cached, offset + length / 2));
         direct.ok_or(ErrorKind::Unsupported)?.read_exact_at(buffer, offset)?;
-        // After a failed sync the cache can differ from the disk. Later reads must see what this one saw.
+        // After a failed fsync, the page cache can differ from the disk. Drop any cached pages of this chunk,
+        // so that later reads see the same bytes as this direct read.
         os::drop_cached(&self.cached, offset, NonZeroU64::new(length))
     }
 }

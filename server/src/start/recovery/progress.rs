@@ -22,7 +22,7 @@ impl Progress {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Recovery reads the newest checkpoint, and then all segments.
+    /// Records which files recovery will read: the newest checkpoint (Raft snapshot), then all WAL segments.
     pub(super) fn expect(&self, found: &[Found]) {
         let checkpoints = found.iter().filter(|it| matches!(it.file, File::Checkpoint(_)));
         let mut segments =
@@ -32,7 +32,7 @@ impl Progress {
         self.lock().files = files.copied().collect();
     }
 
-    /// Everything before this read has been loaded.
+    /// Records that `read` is starting, and counts all data before it as loaded.
     pub(super) fn reading(&self, read: DiskRead) {
         let mut position = self.lock();
         if let Some(count) = position.files.iter().position(|it| it.file == read.file) {

@@ -68,7 +68,8 @@ impl ReadAhead {
         self.under_way = self.requests.send((read, buffer)).ok().map(|()| read);
     }
 
-    /// The bytes of this read, if it was begun or is large, and has succeeded.
+    /// Waits for the bytes of `read`. Returns `None` if the read failed, or if it is smaller than a chunk and
+    /// was not started with `begin`.
     pub(super) fn take(&mut self, read: DiskRead) -> Option<Bytes> {
         if self.under_way != Some(read) && read.length >= CHUNK_BYTES {
             self.begin(read);

@@ -78,7 +78,7 @@ pub(crate) fn commit(paths: &Paths) -> Result<(), DataDirError> {
 pub(crate) fn finish(root: &Path, paths: &Paths) -> Result<Option<PathBuf>, DataDirError> {
     let staged = Paths::flat(&paths.member.join(COMMITTED));
     let mut archive = None;
-    // The `layout` file is removed when everything else is done.
+    // The staged `layout` file is removed last. If it is gone, an earlier attempt has finished these steps.
     if let Some(layout) = Layout::read(&staged.member)? {
         check_same_wal_dir(&layout, paths)?;
         let record = staged.member.join(ARCHIVE);

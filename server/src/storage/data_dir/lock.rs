@@ -125,7 +125,8 @@ impl Lock {
         Ok(())
     }
 
-    /// Leaves the lock files in place, for readers and for a start on a full disk.
+    /// Keeps the lock files that were created here from being removed on drop. Later readers, and a start on
+    /// a full disk, cannot create them.
     pub(crate) fn keep_files(&self) {
         self.held().iter_mut().for_each(|held| held.created = None);
     }

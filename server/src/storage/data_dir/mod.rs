@@ -78,8 +78,8 @@ pub enum Purpose {
 }
 
 impl Purpose {
-    /// What the directory holds; nothing of it is changed. A member that died before it had
-    /// anything to lose counts as none.
+    /// Determines what the directory was used for, without changing it. A member that died before it created
+    /// `member/` (or, in version 0.1.0, stored any data) counts as `None`.
     ///
     /// # Errors
     /// If the directory holds both a member and a proxy, or cannot be read.
@@ -342,7 +342,7 @@ impl DataDir {
         }
     }
 
-    /// Reads a part of a published file: less than asked for only at its end.
+    /// Reads a part of a file that has its final name. The result is short only at the end of the file.
     ///
     /// # Errors
     /// If the file cannot be read.
@@ -386,7 +386,7 @@ pub(crate) fn recorded_wal_dir(root: &Path) -> Result<Option<PathBuf>, DataDirEr
     Ok(Layout::read(&root.join("member"))?.and_then(|layout| layout.wal_dir))
 }
 
-/// Makes the next sync of a directory write it. On a full disk it stays as it is.
+/// Creates and removes a file, so that the next fsync really writes the directory. A full disk is ignored.
 fn make_dirty(directory: &Path) -> Result<(), DataDirError> {
     let path = directory.join("synced.tmp");
     match fs::write(&path, []).and_then(|()| fs::remove_file(&path)) {

@@ -189,7 +189,7 @@ fn numbers(paths: &Paths) -> Vec<u64> {
     numbers.into_iter().map(u64::from).collect()
 }
 
-/// The `*.damaged` files in the directories of `paths`, by what they were.
+/// The `*.damaged` files in the directories of `paths`, keyed by the member file that each used to be.
 fn damaged(paths: &Paths) -> BTreeMap<File, PathBuf> {
     let small = [File::Mark, File::Outvoted(0)].map(|file| (file, PathBuf::from(file.to_string())));
     let mut files = BTreeMap::new();

@@ -20,7 +20,8 @@ thread_local! {
     static SYNCS_LEFT: Cell<usize> = const { Cell::new(usize::MAX) };
 }
 
-/// Fails every sync from the chosen one on. The change before it has been made, and nothing after it.
+/// Simulates a crash by failing every directory sync once `SYNCS_LEFT` is used up. The change that was to be
+/// synced has been made, but no later one.
 pub(super) fn crash_point(path: &Path) -> Result<(), DataDirError> {
     let left = SYNCS_LEFT.get().checked_sub(1);
     SYNCS_LEFT.set(left.unwrap_or(0));

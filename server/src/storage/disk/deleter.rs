@@ -20,8 +20,8 @@ use crate::system::threads;
 
 /// Smaller files are deleted at once.
 const LARGE_BYTES: u64 = 4 << 20;
-/// The thread pauses once per this many bytes of a deleted file. That is still faster than the bulk lane
-/// writes.
+/// After a deletion, the thread sleeps for one `PAUSE` per this many bytes of the file. Even so, it frees
+/// space faster than the bulk lane fills it.
 const PIECE_BYTES: u64 = 1 << 20;
 const PAUSE: Duration = Duration::from_millis(2);
 

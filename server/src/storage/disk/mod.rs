@@ -203,8 +203,8 @@ impl Disk {
     /// Asks for a part of a published file.
     pub fn read(&self, id: ReadId, read: DiskRead) {
         if let Some(reads) = &self.reads {
-            // Allocate on the calling thread: the allocator keeps free pages per thread, and a loaded
-            // snapshot must reuse those of the old state.
+            // Allocate on the calling thread, because the allocator keeps free pages per thread. A snapshot
+            // that is being loaded must reuse the pages of the state that it replaces.
             let buffer = Vec::with_capacity(read.length.min(READ_BUFFER_BYTES_MAX) as usize);
             let _gone = reads.send((id, read, buffer));
         }

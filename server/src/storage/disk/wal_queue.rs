@@ -1,8 +1,8 @@
 //! The queue between the event loop and the WAL thread, with one lock for both directions.
 //!
-//! Every write crosses between CPU cores twice here, and pays for each cache line that both threads touch.
-//! Two channels would have twice as many. Finished batches are handed back, so that their memory is freed by
-//! the thread that allocates the next write.
+//! Every write crosses between CPU cores twice here, and is slowed by each cache line that both threads
+//! touch. One channel per direction would double the number of those cache lines. Finished batches are handed
+//! back, so that their memory is freed by the thread that allocates the next write.
 //!
 //! The invariant: batches come back in the order in which they were submitted.
 

@@ -337,7 +337,7 @@ impl Failover {
             };
             error.map_or(Attempt::Retry, |error| Attempt::Done(Err(error)))
         };
-        // A short time limit must still leave time for the other endpoints.
+        // Shorten the wait for each endpoint if the command timeout is short, so that others are tried too.
         let delay = delay.min(self.settings.command_timeout / 5).max(PAUSE);
         let first = policy::race(self.order(), delay, attempt).await;
         let (at, result) = first.ok_or_else(|| self.deadline())?;

@@ -4,11 +4,11 @@
 //! and so do we, but rustls 0.23 aborts the handshake and has no option to ignore it. With
 //! `InvalidSniPolicy` of rustls 0.24 this module can be deleted.
 //!
-//! The invalid name is hidden from rustls by giving its extension a private type, which rustls
-//! ignores. Both sides authenticate the exact bytes of the handshake, so the change is undone
-//! wherever those are hashed or verified. [`toggle`] does both: applied twice, it changes nothing.
-//! If the two ever disagreed, the handshake would fail, as after any change on the network. A
-//! ClientHello with a valid name, or with none, is never changed.
+//! The invalid name is hidden from rustls by giving its extension a private type, which rustls ignores. Both
+//! sides authenticate the exact bytes of the handshake, so the change is undone wherever those are hashed or
+//! verified. [`toggle`] both hides and restores the name. If the restored bytes ever differed from the
+//! original, the handshake would fail, as it does after tampering on the network. A ClientHello with a valid
+//! name, or with none, is never changed.
 
 use std::borrow::Cow;
 use std::sync::{Arc, LazyLock};

@@ -96,7 +96,7 @@ fn carry(from: &mut Filter, to: &mut Filter) -> Result<(), String> {
     to.receive(&wire, &mut Vec::new()).map_err(|error| reason(&error))
 }
 
-/// Runs a handshake. Returns what the server would report to its host, or the side that rejected it and why.
+/// Runs a handshake. Returns what the server would report to the API layer, or which side refused and why.
 fn meet(server: &Settings, client: &Settings) -> Result<Security, (&'static str, String)> {
     let server = ServerTls::new(Listener::Peer, server).expect("good files");
     let client = ClientTls::of_peers(client).expect("good files");

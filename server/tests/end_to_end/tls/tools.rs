@@ -111,8 +111,10 @@ fn watchers_hear_their_headers_at_once_and_each_event_when_it_happens() {
     }
 }
 
-/// HAProxy with `sni req.hdr(host)` sends the port as part of the server name. In TLS 1.3 the first
-/// group is one that the member lacks, so that the ClientHello is sent twice.
+/// HAProxy with `sni req.hdr(host)` sends the port as part of the server name.
+///
+/// In TLS 1.3, the client first offers a key exchange group that the member lacks, so that the ClientHello is
+/// sent twice.
 #[test]
 fn a_server_name_with_a_port_is_ignored() {
     let fortress = Fortress::start("tls-server-name");
@@ -146,7 +148,7 @@ fn quorractl_works_with_certificates_over_both_apis() {
     works_over_both_apis(&binaries::quorractl(), &Fortress::start("tls-quorractl"));
 }
 
-/// The history names the certificate's owner as the author, even while authentication is disabled.
+/// A key's history names the certificate's owner as the author of a write, even with authentication disabled.
 #[test]
 fn a_certificate_tells_who_has_changed_a_key() {
     let (name, fortress) = (&binaries::quorractl(), &Fortress::start("tls-author"));

@@ -63,8 +63,10 @@ struct Record {
     fields: String,
 }
 
-/// An audit queue that periodically reports that it is full. It keeps the refused records too, so that all
-/// can be compared. `check::audit` checks the `gap` records that report such drops.
+/// An audit queue that periodically claims to be full, so that the member counts records as dropped.
+///
+/// It keeps those records anyway, so that all can be compared. `check::audit` checks the `gap` records by
+/// which the member reports the drops.
 #[derive(Clone, Default)]
 struct Queue(Rc<RefCell<Offered>>);
 

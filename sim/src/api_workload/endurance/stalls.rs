@@ -147,8 +147,9 @@ impl StalledClient {
             (_, Manner::Request) if stall > SEND_LIMIT => {
                 (Rule::Bounded, call.response.status == 408)
             }
-            // A closed window ends only a unary range. A streamed response is produced as it is read, so it
-            // leaves little data pending, and the member lets it wait.
+            // If a client only keeps its stream's flow-control window closed, the member drops just a unary
+            // range. A streamed response is produced as it is read, so it buffers little and may keep
+            // waiting.
             (_, Manner::Socket) | (Subject::Range, _) if stall > READ_LIMIT => {
                 (Rule::Bounded, call.progress == Progress::Dropped)
             }

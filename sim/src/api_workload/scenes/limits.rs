@@ -36,7 +36,7 @@ enum Flood {
     Requests,
     VisitedKeys,
     WrittenBytes,
-    /// The size of a response is known only afterwards, so these are sent one by one.
+    /// The bytes of responses. They are charged only after the read, so these requests are sent one by one.
     ReadBytes,
 }
 
@@ -72,8 +72,8 @@ impl Session<'_> {
 
     pub(super) fn limit_rate(&mut self) -> Verdict {
         use Flood::{ReadBytes, Requests, VisitedKeys, WrittenBytes};
-        // If the member visits only a few keys per step (`slice_keys`), the ranges would take longer than the
-        // limit delays them.
+        // Avoid a flood of ranges if the member visits only a few keys per step (`slice_keys`). Their own run
+        // time would then exceed the delay that is being measured.
         let ranges = if self.world.swarm.knobs.slice_keys < 7 { Requests } else { VisitedKeys };
         let flood = self.world.chance.pick(&[Requests, ranges, ranges, WrittenBytes, ReadBytes]);
         let root = self.log_in("root")?;

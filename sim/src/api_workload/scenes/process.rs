@@ -31,8 +31,8 @@ impl Session<'_> {
         self.send_v2(v2::Request::new("DELETE", "/ballast", "dir", "false"));
         self.settle()?;
         if self.server.replica().state().bytes() < full / 100 * 94 {
-            // The stores have shrunk, so data is accepted above the limit. It should reuse the freed memory,
-            // so refusals resume once the process has grown by another 1%.
+            // The stores have shrunk, so the member accepts data even above the limit. New data should reuse
+            // the freed memory, so the member refuses it again once the process has grown by another 1%.
             for (per_mille, is_short) in [(1_010, false), (1_020, false), (1_021, true)] {
                 self.use_memory(per_mille, is_short)?;
             }

@@ -27,7 +27,7 @@ struct Row {
     reads: u64,
     denied: u64,
     watchers: u64,
-    /// The lower and upper bound. Response headers are not counted.
+    /// The lower and upper bound on the row's byte count. Response headers are not counted.
     bytes: (u64, u64),
     /// A lower bound on the row's `cost`.
     requests: u64,

@@ -1,4 +1,5 @@
-//! Takeover and migration, interrupted at every step, and the rules for `--wal-dir`.
+//! Tests the rules for `--wal-dir`, and two conversions that are interrupted at every step: the *takeover* of
+//! etcd's data, and the *migration* from the layout of version 0.1.0.
 
 use std::collections::BTreeMap;
 

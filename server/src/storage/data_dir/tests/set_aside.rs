@@ -1,4 +1,7 @@
 //! Self-repairs on a real file system, interrupted at each step.
+//!
+//! In a *self-repair*, a member moves its damaged files to `member/set-aside`, and gets the data from the
+//! leader again. The files of one repair form a *state*.
 
 use super::*;
 

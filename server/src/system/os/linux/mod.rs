@@ -135,7 +135,8 @@ impl PollTimer {
         None
     }
 
-    /// The descriptor need not be read, because setting it again clears the expiry.
+    /// Whether `events` includes this timer. The timerfd need not be read, because setting it again clears
+    /// the expiry.
     pub(crate) fn has_expired(&self, events: &Events) -> bool {
         events.iter().any(|event| event.token() == self.1)
     }

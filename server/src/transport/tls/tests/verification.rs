@@ -16,7 +16,8 @@ use crate::transport::tls::x509::Certificate;
 const NOW: i64 = 1_893_456_000;
 const CA: IsCa = IsCa::Ca(BasicConstraints::Unconstrained);
 
-/// With a CA `legacy_ca`, and certificates of it that rcgen cannot generate. They last until 2126.
+/// The usual test certificates, plus the CA `legacy_ca` and certificates signed by it that rcgen cannot
+/// generate. The added ones are valid until 2126.
 fn with_legacy_certificates(test: &str) -> Wardrobe {
     let wardrobe = Wardrobe::new(test);
     for (name, text) in [

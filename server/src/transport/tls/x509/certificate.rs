@@ -185,7 +185,7 @@ impl Certificate {
 /// are not signed, and x509-parser tolerates changes to them.
 fn encode(parts: &Signature) -> Option<Vec<u8>> {
     let algorithm = Sequence::new(parts.algorithm.as_slice().into()).to_der_vec().ok()?;
-    // The signed content has the same algorithm, directly before the issuer.
+    // The signed content must name the same signature algorithm, in the field directly before the issuer.
     let signed = [&algorithm[..], &parts.issuer].concat();
     memchr::memmem::find(&parts.content, &signed)?;
     let signature = BitString::new(0, &parts.signature).to_der_vec().ok()?;
