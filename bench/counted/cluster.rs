@@ -1,4 +1,5 @@
-//! Three members on a virtual network with fixed latencies, which count what a driver would do for them.
+//! Runs three members on a virtual network with fixed latencies, and counts the messages, wake-ups and I/O
+//! operations that a real server would perform for them.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +23,7 @@ struct Counts {
     sends: u32,
     /// Wake-ups of the event loop.
     wake_ups: u32,
-    /// Batches for either disk lane.
+    /// Batches of disk operations, for the WAL or for snapshots.
     disk_writes: u32,
 }
 
@@ -44,7 +45,8 @@ struct Cluster {
     counts: [Counts; 3],
 }
 
-/// The counts for an idle second, and for a put at the leader, of the leader and of an average follower.
+/// Measures two loads: an idle second, and one put at the leader. For each, returns the counts of the leader
+/// and of an average follower.
 pub(crate) fn measure() -> BTreeMap<String, f64> {
     let (mut cluster, mut client) = (Cluster::started(), Client::default());
     let leads = |host: &Host| host.replica().raft().leader() == Some(host.replica().id());
@@ -139,7 +141,7 @@ impl Cluster {
         while let Some(action) = self.hosts[at].next_action() {
             self.perform(now, at, action);
         }
-        // Each sleep ends with a wake-up.
+        // If no timer is due yet, a real event loop would sleep now. Count the wake-up that ends that sleep.
         self.counts[at].wake_ups += u32::from(self.hosts[at].deadline() > now.monotonic);
     }
 

@@ -85,7 +85,7 @@ impl Client {
             Load::Put => self.call("/etcdserverpb.KV/Put", &put, LAST_DATA),
             Load::Range => self.call("/etcdserverpb.KV/Range", &range, LAST_DATA),
             Load::Update => {
-                // The keys are written in rounds, and the first write has revision 2.
+                // This key was last written `KEYS` requests ago, if at all. Request N creates revision N + 2.
                 let revision = self.requests.checked_sub(KEYS).map_or(0, |last| last as i64 + 2);
                 let target_union = Some(CompareTarget::ModRevision(revision));
                 let txn = TxnRequest {
@@ -119,7 +119,8 @@ impl Client {
             self.frame(WINDOW_UPDATE, 0, &[0x40, 0, 0, 0]);
             self.frame(SETTINGS_ACK, 0, &[]);
         }
-        // POST and http are in the static table. The others are sent once, and then by their index.
+        // `:method: POST` and `:scheme: http` are in HPACK's static table. The other headers are sent in full
+        // once, and then by their index in the dynamic table.
         let mut block = vec![0x83, 0x86];
         let headers = [
             (":path", method),

@@ -1,7 +1,8 @@
 //! `counted LOAD BATCHES` sends requests to a `Host` without I/O, and prints how many it has sent.
 //!
-//! `bench/count` runs it under Valgrind. The requests are always built and the keys always written, so
-//! the difference to a run with no batches is the work of the host.
+//! A `Host` is a member's protocol handling and state. `bench/count` runs this binary under Valgrind. Every
+//! run does the same setup (it builds the requests and writes the keys), so subtracting a run with zero
+//! batches leaves only the cost of serving the requests.
 //!
 //! `counted cluster` prints the messages, wake-ups and I/O of three members.
 

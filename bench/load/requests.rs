@@ -26,7 +26,8 @@ use crate::watchers::{Watchers, Watching};
 /// A prime. Steps of this length visit all keys in a scattered order.
 const STRIDE: usize = 2_654_435_761;
 const KEYS_PER_FILL: usize = 100;
-/// In the Kubernetes load, the number of requests per list, per write with a lease, and per stale update.
+/// In the Kubernetes load, one in this many requests is a list. The next two constants give the same ratio
+/// for writes with a lease and for stale updates.
 const LIST_EVERY: usize = 5_000;
 const LEASED_EVERY: usize = 10;
 const STALE_EVERY: usize = 20;
@@ -160,7 +161,8 @@ impl Load {
         for endpoint in self.endpoints.iter().cycle().take(self.connections) {
             let opened = Connection::open(&Endpoint::parse(endpoint, "http")?.url, &dialer).await;
             let connection = opened.map_err(|error| error.to_string())?;
-            // The response shows that the server has finished its part of the set-up.
+            // Send one request before measuring. Its response shows that the server has set up the
+            // connection.
             let first = RangeRequest { serializable: true, ..range(0) };
             call::<RangeResponse>(&connection, "etcdserverpb.KV/Range", &first).await?;
             connections.push(connection);
@@ -215,7 +217,7 @@ impl Run {
                 Operation::Skewed => {
                     let rank = (fraction(request, 0).powi(3) * keys as f64) as usize;
                     let mut put = self.put(rank * STRIDE % keys);
-                    // Each doubling of the size is equally likely, from a 256th of the largest.
+                    // Sizes are log-uniform, between 1/256 of the largest size and the largest.
                     let part = 256_f64.powf(-fraction(request, 1));
                     put.value.truncate((self.value.len() as f64 * part) as usize);
                     call::<PutResponse>(&connection, "etcdserverpb.KV/Put", &put).await?;

@@ -16,9 +16,10 @@ const LAG_EVENTS_MAX: usize = 15_000;
 #[derive(Clone, Copy, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Watchers {
-    /// Each watches all keys with `prev_kv` on a stream of its own, as a Kubernetes API server does.
+    /// The number of watchers of all keys. Each uses `prev_kv` and its own stream, as a Kubernetes API server
+    /// does.
     pub(crate) all_keys: usize,
-    /// Each watches one key. They are spread evenly over the keys.
+    /// The number of watchers of a single key. They are spread evenly over the keys.
     one_key: usize,
 }
 

@@ -1,4 +1,5 @@
-//! Runs each scenario, and checks that its members have left this process as it was.
+//! Runs each scenario, and checks that its embedded members leak no resources and change no process-wide
+//! settings.
 
 mod scenarios;
 
@@ -15,7 +16,7 @@ type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
 const PATIENCE: Duration = Duration::from_secs(60);
 const PROBE: &str = "a probe of the panic hook";
 
-/// This does not compile if a library has an allocator too.
+/// A binary can have only one global allocator, so this fails to compile if the embedded library sets one.
 #[global_allocator]
 static ALLOCATOR: alloc::System = alloc::System;
 static PROBES: AtomicUsize = AtomicUsize::new(0);
@@ -79,8 +80,8 @@ fn main() -> Outcome {
             report(panic);
         }
     }));
-    // Tokio opens one socket pair for the life of the process, and glibc installs a signal handler with the
-    // first thread.
+    // Start a thread and a runtime before the checks, so that their one-time effects do not count as leaks:
+    // Tokio opens a socket pair for the life of the process, and glibc installs a signal handler.
     drop(thread::spawn(runtime).join());
 
     check("separate members", scenarios::separate_members)?;

@@ -14,7 +14,7 @@ async fn connect(member: &Member) -> Outcome<Client> {
     Ok(Client::connect(member.client_urls(), None).await?)
 }
 
-/// A request can fail while the leader changes, or soon after a member has connected.
+/// Retries a request, which can fail while the leader changes or soon after a member has connected.
 async fn retry<T>(mut request: impl AsyncFnMut() -> Result<T, etcd_client::Error>) -> Outcome<T> {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -54,7 +54,7 @@ pub async fn separate_members(directory: &Path) -> Outcome {
     client.lease_revoke(lease).await?;
     let response = watch.message().await?.ok_or("the watch was canceled")?;
     assert_eq!(response.events()[0].event_type(), EventType::Delete);
-    // The watch is still open.
+    // Stopping must succeed although a client still has a watch open.
     Ok(b.stop()?)
 }
 
@@ -81,7 +81,7 @@ pub async fn cluster(directory: &Path) -> Outcome {
     assert_eq!(a.client_urls(), urls);
     assert_eq!(get(&a).await?, "second");
 
-    // The binary would exit here.
+    // A standalone member exits when it is removed. An embedded one must report an error instead.
     let id = connect(&c).await?.status().await?.header().ok_or("no header")?.member_id();
     let mut client = connect(&b).await?;
     retry(async || client.member_remove(id).await).await?;

@@ -1,5 +1,5 @@
-//! How fast commands are committed and applied by three members in memory, disks that answer at
-//! once included: `cargo bench -p quorra-core --bench commit`.
+//! How fast three in-memory members commit and apply commands, with simulated disks that complete every write
+//! at once: `cargo bench -p quorra-core --bench commit`.
 //!
 //! `KEYS=10000` changes the number of commands, each a put of 32 + 256 bytes. All three members
 //! run on one thread, so a command's cost is that of the whole cluster.

@@ -4,6 +4,8 @@
 //! `KEYS=100000` changes the number of keys. Keys have 32 bytes and values 256, as in the
 //! comparison with etcd. A second store has a tenth as many keys with values of mixed sizes, which are
 //! rewritten and compacted. Resident memory is that of the system's allocator, not of jemalloc.
+//!
+//! A *slice* is the part of a long operation that runs in one event-loop iteration.
 
 use std::fs;
 use std::time::{Duration, Instant};

@@ -8,6 +8,9 @@
 //!
 //! The core decides the content and the boundaries of these files, so that the simulator and the fuzzer
 //! exercise the real format.
+//!
+//! The *driver* is the server or the simulator. A *ticket* numbers a batch of operations. A *checkpoint* is a
+//! Raft snapshot on disk.
 
 use core::fmt;
 

@@ -60,13 +60,15 @@ pub const APPLY_BYTES_PER_TURN: usize = 1 << 20;
 pub const APPLY_KEYS_PER_TURN: u64 = 4_096;
 /// Directories that v2 writes traverse or create, plus watchers that they check, in one turn.
 pub const APPLY_DIRECTORIES_PER_TURN: usize = 4_096;
-/// Keys that confirmed short reads (those not split into slices) may visit in one turn. The last read
-/// may exceed the limit.
+/// Keys that short reads (those not split into slices) may visit in one turn, once their read index is
+/// applied. The last read may exceed the limit.
 pub const READ_KEYS_PER_TURN: u64 = 4_000;
 /// Keys that one slice of long work visits.
 pub const SLICE_KEYS: usize = 1_000;
-/// The size of v3 store blocks that only readers keep alive, after their records were moved. Above it,
-/// records are moved only out of blocks that are more than half garbage.
+/// The v3 store frees partly used memory blocks by moving their live records out. This limits the emptied
+/// blocks that readers still keep alive.
+///
+/// Above it, records are moved only out of blocks that are more than half garbage.
 pub(crate) const HELD_BLOCKS_BYTES_MAX: usize = 64 << 20;
 /// Large deletes in progress in the v3 store. A further one waits.
 pub const REMOVALS_PENDING_MAX: usize = 16;
@@ -110,8 +112,10 @@ pub const TXN_OPS_MAX: usize = 128;
 /// The most operations and comparisons in a transaction, including nested ones. They run without
 /// yielding, and `--max-txn-ops` alone would allow a million.
 pub const TXN_OPS_IN_ALL_MAX: usize = 4_096;
-/// The most damaged or diverged states that self-repairs keep under `set-aside/` in one data directory. At
-/// the limit, the next repair waits for the operator.
+/// The most old states that one data directory keeps under `set-aside/`.
+///
+/// A member moves its damaged or diverged state there when it repairs itself from its peers. At the limit,
+/// the next repair waits for the operator.
 pub const SET_ASIDE_STATES_MAX: usize = 3;
 /// The most additional states kept under `set-aside/` as a precaution, without proof that they hold lost
 /// writes. At the limit, a new one replaces the oldest.
@@ -174,13 +178,13 @@ pub const DISCOVERY_SIZE_MAX: usize = 1_000;
 pub const DISCOVERY_TOKEN_BYTES_MAX: u64 = 1 << 20;
 /// The data stored under all discovery tokens. Above it, new tokens and registrations are rejected.
 pub const DISCOVERY_REGISTRY_BYTES_MAX: u64 = 64 << 20;
-/// A log piece of a backup is closed when it holds this much.
+/// A backup's file of log entries is closed when it holds this many bytes.
 pub const BACKUP_PIECE_BYTES: usize = 4 << 20;
 /// The highest average rate at which a leader reads its backup to verify it.
 pub const BACKUP_VERIFY_BYTES_PER_SECOND: u64 = 16 << 20;
 /// How long a member that stops may take to upload the rest of its log.
 pub const BACKUP_STOP_SECONDS: u64 = 5;
-/// A step of a live import is closed, at the end of a revision, when it holds this much.
+/// An import copies changes in batches. A batch ends at the first revision boundary after this many bytes.
 pub const IMPORT_STEP_BYTES: usize = 512 << 10;
 /// How long imported leases are kept from expiring while the source of a finished import is
 /// unreachable.

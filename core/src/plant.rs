@@ -42,7 +42,7 @@ bugs! {
     DivergentApply,
     /// Permissions for a v2 write are not checked when it is applied.
     UnjudgedWrite,
-    /// A checkpoint's chunk takes 16 items before its size is looked at.
+    /// A checkpoint adds v2 items to a chunk 16 at a time, ignoring the chunk's size limit in between.
     LongChunks,
     /// A checkpoint takes the place of the log without having been read back.
     UnreadCheckpoint,
@@ -51,13 +51,14 @@ bugs! {
     LaterFlags,
     /// Recovery trusts WAL records that a failed fsync has left only in the page cache.
     TrustedCache,
-    /// The cluster's time is the latest that a leader's wall clock ever showed.
+    /// The cluster time, by which v2 TTLs expire, is the latest time that any leader's wall clock ever
+    /// showed.
     LatestWallClock,
     /// A half-received snapshot stays, and keeps its member from taking checkpoints.
     StaleSnapshot,
     /// A removed member exits as soon as it learns of its removal, although others may need its vote.
     EarlyFarewell,
-    /// Heartbeats and votes wait behind entries.
+    /// Heartbeats and votes share a peer connection with log entries, and queue behind them.
     SharedLane,
     /// A restart forgets which entries leaders had overwritten, and treats them as lost.
     ForgottenEntries,
@@ -71,13 +72,13 @@ bugs! {
     IncompleteVoter,
     /// A leader backs up entries that are not committed yet.
     UncommittedBackup,
-    /// Backup retention treats every series with the same cluster ID as its own.
+    /// Backup retention may delete any backup with this cluster's ID, even one that another cluster wrote.
     BackupByClusterId,
     /// Retention measures ages with the wall clock.
     WallClockRetention,
     /// A leader backs up with whichever key it has, or with none.
     BackupKeyIsLocal,
-    /// A restore ends before a piece that it cannot read, as if that did not exist.
+    /// A restore silently stops before a backup file that it cannot read, as if the backup ended there.
     UnreadableIsAbsent,
     /// A restore to the time of a write leaves that write out.
     RestoreTimeOffByOne,
@@ -130,7 +131,7 @@ bugs! {
     UngatedLevel,
     /// A leader finalizes an upgrade as soon as all members support the new format level.
     UnaskedFinalize,
-    /// A renewal counts only once the leader has applied all earlier entries.
+    /// A lease renewal takes effect only once the leader has applied all earlier entries.
     WaitingRenewal,
     /// A renewal is acknowledged although a committed entry has revoked its lease.
     RevokedRenewal,
@@ -138,7 +139,8 @@ bugs! {
     KeptValues,
     /// The prepared length of a WAL segment is not recorded, so a truncated file goes unnoticed.
     UnnotedLength,
-    /// Members with the same IDs and peer secret talk to each other, whatever their histories.
+    /// Members with the same IDs and peer secret talk to each other, even if their logs come from different
+    /// bootstraps or restores.
     HistoriesMix,
     /// A member that repairs itself forgets its term and its vote.
     ForgetfulRepair,
@@ -146,27 +148,29 @@ bugs! {
     EarlyRepairVote,
     /// A member that repairs itself serves reads before it has its data back.
     EarlyRepairRead,
-    /// A repair deletes the state that it replaces, instead of setting it aside.
+    /// A member that repairs itself deletes its old state, instead of keeping it under `set-aside/`.
     DiscardedState,
     /// A salvage of damaged files reports that it has recovered the entries after the damage.
     HopefulSalvage,
-    /// A finished import does not raise its fence again after it was disarmed.
+    /// After an import has finished, the fence (an alarm at the source) is not raised again if it gets
+    /// disarmed.
     TrustedFence,
     /// An imported lease expires although it is renewed at the source.
     UnsharedLease,
     /// An import lists users only when the auth revision changes, which `auth enable` does not do.
     MissedAuthEnable,
-    /// An import goes on with a source that has another history.
+    /// An import continues although the source's revision history no longer matches what was copied from it.
     UncheckedSource,
     /// An import that starts over discards its earlier complete copy of the source, instead of saving it.
     UnkeptCopy,
     /// The switch of an import is applied after its abort.
     SwitchAfterAbort,
-    /// The driver of an import goes on finishing after an abort, and never removes its fence.
+    /// An import that is aborted while it finishes does not notice the abort, and never removes its fence.
     UnnoticedAbort,
     /// `member retire` skips members that have never started, because they have no name.
     RetireSkipsUnstarted,
-    /// An empty member that must hear from all members bootstraps although some are unreachable.
+    /// A member without data, which should bootstrap only after all other members have responded, does so
+    /// although some are unreachable.
     SilenceMeansNew,
     /// A rejoining member removes a member of the same name at other peer URLs.
     RejoinRemovesNamesake,
@@ -176,14 +180,16 @@ bugs! {
     JoinerServesEmpty,
     /// A leader with a slow disk resigns although no other member is faster.
     ResignWithoutBetter,
-    /// The key index keeps the old copy of a record that was moved out of a sparse block.
+    /// After a v3 record is moved out of a mostly unused memory block, the key index still points to the old
+    /// copy.
     HalfMovedRecord,
     /// A write that compares a range uses up the work budget of an event-loop iteration, so long reads do not
     /// advance.
     StarvedReads,
-    /// A gap in the audit log counts only the last batch that was dropped.
+    /// When the audit log drops several batches in a row, it reports only the last one's records as dropped.
     UndercountedGap,
-    /// The audit log drops a record without counting it if another one waits in the same turn.
+    /// The audit log drops a record, without counting it, if another record is already buffered in the same
+    /// event-loop iteration.
     UnauditedResponse,
     /// Periodic compaction keeps no history, whatever the retention.
     IgnoredRetention,

@@ -42,8 +42,10 @@ pub(crate) struct Audit {
     pub(crate) stall: Option<Stall>,
 }
 
-/// Uploads are failing, perhaps because the target is full. A damaged full backup cannot be replaced then, so
-/// the audit verifies one before it deletes others.
+/// The extra input of an audit while uploads are failing, perhaps because the target is full.
+///
+/// A damaged full backup cannot be replaced then, so the audit verifies that one full backup is intact before
+/// it deletes others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stall {
     /// How long the leader had led, in milliseconds, when it last confirmed its leadership.
@@ -72,13 +74,15 @@ pub(crate) struct Audited {
     pub(crate) restorable_from: Option<WallTime>,
     /// What is damaged or missing, although retention keeps it.
     pub(crate) losses: Vec<String>,
-    /// A full backup that is gone, of which later listings will have no trace.
+    /// A full backup that has disappeared without leaving any file from which a later audit could detect the
+    /// loss.
     pub(crate) vanished: Option<Piece>,
     /// The pieces of the branch that stay, in the order of the log, and their total size.
     pub(crate) pieces: Vec<Piece>,
     pub(crate) bytes: u64,
     pub(crate) prune_failure: Option<String>,
-    /// The series of other histories that make a restore ambiguous, because no child has replaced them.
+    /// The series of other histories that make a restore ambiguous. A history is not listed if it was
+    /// succeeded by one that was restored or forced from it.
     pub(crate) rivals: Vec<Series>,
     /// The series of this history's ancestors, and those without a label.
     pub(crate) leftovers: Vec<Series>,

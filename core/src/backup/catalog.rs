@@ -262,11 +262,12 @@ impl Catalog {
         later.iter().filter_map(|piece| Some((piece.log_start()?, piece)))
     }
 
-    /// The piece that the next log piece of a series must follow. None if a missing piece makes its end
-    /// unrestorable.
+    /// The piece that the next log piece of a series must follow. None if the state at the end of that piece
+    /// cannot be restored, because an earlier piece is missing.
     pub(super) fn tip_of(&self, series: Series) -> Option<Piece> {
         let floor = self.floor(series).unwrap_or_default();
-        // The log may lag behind the newest full backup, and is continued from its own end.
+        // Prefer the newest log piece even if a full backup is newer, so that the log continues without a
+        // gap.
         let newest_log = self.logs_after(series, floor).next_back().map(|(_, piece)| piece);
         let first_full = || self.fulls(series).find(|full| full.end.index >= floor);
         let piece = match self.floor(series) {

@@ -26,7 +26,7 @@ use crate::time::WallTime;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Request {
-    /// The point.
+    /// The point in the log to restore.
     pub goal: Goal,
     /// The name of the only series to use. A [`Goal::Point`] names its own.
     pub series: Option<String>,
@@ -262,7 +262,8 @@ struct Chooser<'a> {
 }
 
 impl Chooser<'_> {
-    /// The series of the history that is meant, and whether the target holds other histories.
+    /// Returns the series of the history that `request` refers to, and whether the target holds other
+    /// histories.
     fn choose(&mut self, request: &Request) -> Result<(Vec<Series>, bool), Refusal> {
         let groups = self.groups()?;
         let mut meant = candidates(self.catalog, &groups, request.goal);
@@ -323,7 +324,8 @@ impl Chooser<'_> {
         Ok(groups)
     }
 
-    /// Whether a series has the group's history ID, and lies before or after each of its series.
+    /// Whether an unlabelled series belongs to `group`: it has the group's history ID, and overlaps none of
+    /// the group's series.
     fn fits(&mut self, series: Series, group: &Group) -> Result<bool, Refusal> {
         let catalog = self.catalog;
         let has_pieces = |other: &&Series| !catalog.pieces_of(**other).is_empty();

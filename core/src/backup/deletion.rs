@@ -17,7 +17,8 @@ use super::{Fault, Piece, Series, Store};
 /// After this many failed deletions in a row, only a sample of the following files is tried.
 const REFUSALS_MAX: usize = 4;
 
-/// Carries out a plan as far as the target allows. Returns the first failure.
+/// Deletes the files that retention has found obsolete, as far as the target allows, and writes the plan's
+/// new marker files. Returns the first failure.
 pub(super) fn prune(plan: &Plan, store: &mut dyn Store) -> Option<String> {
     let mut deletion = Deletion { store, failure: None, incomplete: BTreeSet::new() };
     let mut postponed = Vec::new();
@@ -48,15 +49,15 @@ fn describes(name: &str, next: &str) -> bool {
         || marked.is_some_and(|full| Note::keeping(&full).to_string() == name)
 }
 
-/// The series and the kind of a unit's last file, as fields of its name.
+/// The fields of a unit's last file name that give its series and its kind, such as `full` or `log`.
 fn kind(unit: &[String]) -> impl Iterator<Item = &str> {
     unit.last().into_iter().flat_map(|name| name.split('-').take(4))
 }
 
 /// Deletes items that are ordered by age.
 ///
-/// A bucket may protect a week's worth from deletion, so after repeated failures this skips ahead in growing
-/// steps. After a success, the skipped items are tried in reverse order.
+/// A bucket may refuse to delete a long run of files, such as all from the last week. So after repeated
+/// failures this skips ahead in growing steps. After a success, the skipped items are tried in reverse order.
 pub(super) fn try_each<T>(items: &[T], mut delete: impl FnMut(&T) -> bool) {
     let (mut next, mut refused) = (0, 0_usize);
     while next < items.len() {

@@ -90,8 +90,9 @@ impl Catalog {
     pub(super) fn contested_after(&self, series: Series) -> Option<Index> {
         self.notes_of(series).iter().find_map(|note| {
             let Fact::Takeover(term, found) = note.fact else { return None };
-            // Files that were copied from a former target arrive late too. They precede the takeover both
-            // in time and in the log.
+            // Files that were copied here from a former backup target also appear after the takeover, but
+            // prove no second writer. They are recognized because they precede the takeover both in time and
+            // in the log.
             let next = self.heartbeats(series).find(|it| it.term >= term);
             let precedes = |it: &Heartbeat| {
                 next.is_some_and(|next| it.time < next.term_start() && it.applied < next.applied)

@@ -128,7 +128,7 @@ pub(crate) enum Fact {
     Heartbeat(Heartbeat),
     /// Retention keeps every point from this entry on. So anything missing there was lost.
     Floor(Index),
-    /// Retention keeps the full backup with this entry and time, although it lies before the floor.
+    /// Retention keeps the full backup with this last entry and time, although it precedes the `Floor` entry.
     Kept(Index, WallTime),
     /// The leader of this term has taken over the series, which had this extent at the time.
     Takeover(Term, Extent),

@@ -108,7 +108,8 @@ fn is_write(entry: &Entry) -> bool {
     Command::decode(entry.payload.clone()).is_ok_and(|command| command.body.proves_client())
 }
 
-/// Whether a client is known to have written to a restored or forced history, whose end is `state`.
+/// Whether a client is known to have written to a child history since it began. `state` is the state at the
+/// end of that history.
 pub(super) fn is_used(
     catalog: &Catalog,
     series: Series,

@@ -121,7 +121,7 @@ pub(super) struct Replay {
     pub(super) has_plaintext: bool,
     /// False if the backup ends before the wanted time.
     pub(super) is_exact: bool,
-    /// The latest stamp of the applied entries.
+    /// The latest command timestamp among the applied entries.
     latest: WallTime,
 }
 

@@ -32,7 +32,7 @@ const WEEK: Duration = Duration::from_secs(7 * 24 * 3_600);
 /// The number of emptied series that keep their label. Without the label, a former leader's late upload would
 /// be mistaken for another history.
 const EMPTY_SERIES_KEPT: usize = 3;
-/// The number of takeover notes that a series keeps.
+/// How many takeover notes a series keeps. Each records that a new leader has continued the series.
 const TAKEOVERS_KEPT: usize = 2;
 
 /// `--backup-keep`
@@ -104,7 +104,8 @@ impl Ages {
         self.0.iter_mut().for_each(|(.., age)| *age = age.saturating_add(passed));
     }
 
-    /// The position of the first heartbeat such that it and all later ones include the entry.
+    /// The position of the first heartbeat from which on every heartbeat has an applied index of at least
+    /// `index`.
     fn first_with(&self, index: Index) -> Option<usize> {
         let without = self.0.iter().rposition(|(beat, ..)| beat.applied < index);
         Some(without.map_or(0, |place| place + 1)).filter(|place| *place < self.0.len())
@@ -115,7 +116,7 @@ impl Ages {
         self.first_with(index).map_or(Duration::ZERO, |place| self.0[place].2)
     }
 
-    /// The least time that has passed since a leader had this uptime.
+    /// A lower bound on the time that has passed since the leader of `term` reached `uptime`.
     fn since(&self, term: Term, uptime: u64) -> Duration {
         let next = self.0.iter().find(|(beat, ..)| (beat.term, beat.uptime) >= (term, uptime));
         next.map_or(Duration::ZERO, |(beat, _, age)| {
@@ -320,8 +321,8 @@ impl Planner<'_> {
             && self.catalog.temporary.iter().all(|it| it.0 != series)
     }
 
-    /// The notes of a series, other than heartbeats, that say nothing about what is kept. `start` is
-    /// the first entry of the window.
+    /// The notes of a series, other than heartbeats, that may be deleted because they are superseded or
+    /// precede the window. `start` is the first entry of the window.
     fn obsolete_notes(
         &self,
         series: Series,

@@ -60,7 +60,7 @@ pub struct KeyRing {
 }
 
 impl KeyRing {
-    /// From the public key that encrypts, and all public keys that the file holds.
+    /// `current` is the public key that encrypts, and `known` lists all public keys in the key file.
     #[must_use]
     pub fn new(current: &str, known: &[String], can_decrypt: bool) -> Self {
         let known = known.iter().map(|key| KeyId::of(key)).collect();

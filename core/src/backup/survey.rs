@@ -29,7 +29,8 @@ pub(crate) struct Survey {
     pub(crate) keys: KeyRing,
     /// The series that the leader might continue. The one that reaches furthest is the last.
     pub(crate) candidates: Vec<Candidate>,
-    /// What the parent history has stored.
+    /// How much the parent history has stored. The parent is the history that the leader's was restored or
+    /// forced from.
     pub(crate) parent: Extent,
     /// Whether any history's newest piece is encrypted.
     pub(crate) is_encrypted: bool,
@@ -165,13 +166,13 @@ pub(super) fn probe(
     expected: Option<(Branch, Extent)>,
     series: Option<Series>,
 ) -> Result<(), String> {
-    // The first leader creates the directory.
+    // A missing directory is no error before the first upload, because the leader will create it.
     if expected.is_none() && store.files() == Err(Fault::Missing) {
         return Ok(());
     }
     let shows = |files| expected.is_none_or(|it| has_stored(&Catalog::of_listing(&files), it));
-    // The label and the heartbeats are few, and usually suffice. The prefix `h` matches both `history` and
-    // `heartbeat`.
+    // Try to avoid a full listing: the label (`SERIES-history-…`) and the heartbeats (`SERIES-heartbeat-…`)
+    // are few, and usually show the leader's progress. The prefix `h` matches both.
     let notes = series.and_then(|series| store.files_with_prefix(&format!("{series}-h")).ok());
     if !(notes.is_some_and(shows) || shows(list_once(store)?)) {
         return Err("its target lacks what the leader has stored. Give all members the same \
@@ -189,7 +190,7 @@ pub(super) fn probe(
         store.touch(&name).map_err(|fault| unwritten(&name, &fault))?;
     }
     let read = store.peek(&name).map_err(|fault| format!("cannot read {name}: {fault}"));
-    // A backup works without the permission to delete.
+    // Remove the probe files. Failures are ignored, because backups work without the permission to delete.
     files.push(name);
     try_each(&files, |name| store.delete(name).is_ok());
     read

@@ -78,7 +78,8 @@ impl Store for Target {
         self.files.get(name).map(drop).ok_or(Fault::Missing)
     }
 
-    /// Retention may be interrupted after any file.
+    /// Deletes a file. The backup must be valid after each deletion, because retention may be interrupted
+    /// there.
     fn delete(&mut self, name: &str) -> Result<(), Fault> {
         let before = self.losses().len();
         assert!(self.files.remove(name).is_some(), "{name}");
@@ -127,14 +128,16 @@ impl Target {
         }
     }
 
-    /// A cluster with this history, which has stored a full backup after `entries` entries.
+    /// A target for a cluster whose log has the history ID `history`, and which has stored a full backup
+    /// after `entries` entries.
     fn labelled(history: u8, entries: u64) -> Self {
         let mut target = Self { label: label(history), ..Self::new() };
         target.begin_series(entries);
         target
     }
 
-    /// Begins a new series after a gap of `entries` entries.
+    /// Skips `entries` entries without backing them up, and then begins a new series (a chain of backups
+    /// without gaps).
     fn begin_series(&mut self, entries: u64) {
         let gap = self.log(entries);
         self.files.remove(&gap);
@@ -149,7 +152,8 @@ impl Target {
         self.files.insert(Note { series: self.series, fact }.to_string(), Bytes::new());
     }
 
-    /// Stores a heartbeat that is dated `seconds` after the last entry.
+    /// Stores a heartbeat: a file that records that the backup was still complete `seconds` after the last
+    /// entry.
     fn heartbeat(&mut self, seconds: u64) {
         let Point { index, term, time: stamp } = self.point;
         let (uptime, time) =

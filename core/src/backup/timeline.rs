@@ -20,7 +20,8 @@ type ReadLog<'a> = &'a mut dyn FnMut(&Piece) -> Option<(Point, Vec<Entry>)>;
 
 /// The pieces, heartbeats and clock jumps of one history, merged from its series.
 pub(super) struct Timeline {
-    /// Sorted by last entry. Full backups without a marker are included, because a restore verifies them.
+    /// Sorted by last entry. Full backups without a `.verified` marker file are included, because a restore
+    /// verifies them anyway.
     pieces: Vec<Piece>,
     heartbeats: Vec<Heartbeat>,
     jumps: Vec<Jump>,

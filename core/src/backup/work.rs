@@ -60,7 +60,8 @@ pub(crate) enum Step {
         full: FullOrder,
     },
     Audit(Audit),
-    /// Verifies a piece, and compares it with the end points of the branch's pieces that lie within it.
+    /// Verifies a piece. The points are the last entries of other pieces of the branch that end within this
+    /// one. The piece must have the same entries at those indexes.
     Verify(Piece, Vec<Point>),
 }
 
@@ -292,7 +293,7 @@ pub(super) fn check(store: &mut dyn Store, keys: &KeyRing, piece: &Piece) -> Res
     }
 }
 
-/// Checks a piece, and returns its size and whether it agrees with these points.
+/// Checks a piece. Returns its size, and whether its entries match `points`, at which other pieces end.
 fn verify(
     store: &mut dyn Store,
     keys: &KeyRing,
@@ -317,7 +318,8 @@ fn verify(
 fn is_stored(store: &mut dyn Store, keys: &KeyRing, piece: &Piece) -> Result<bool, String> {
     match check(store, keys, piece) {
         Ok(_) => Ok(true),
-        // Some stores deny the read of an object that does not exist.
+        // Some object stores deny access to a missing object instead of reporting it missing. A listing tells
+        // the two cases apart.
         Err(Fault::Unavailable(_))
             if store.files_with_prefix(&piece.to_string()).is_ok_and(|it| it.is_empty()) =>
         {

@@ -33,7 +33,8 @@ use crate::raft::Term;
 
 /// The random part of a cluster key. The rest describes its history: see [`Root::stamp`].
 const SECRET_BYTES: usize = 16;
-/// The length of the random part, the foundation and the term together. A checksum follows them.
+/// The length of the first three fields of a cluster key: the random part, the `Foundation` and the term. A
+/// checksum follows them.
 const STAMPED_BYTES: usize = SECRET_BYTES + 8 + 4;
 
 /// The state that a history began with, as its hash.
@@ -61,8 +62,11 @@ pub struct Root {
 }
 
 impl Root {
-    /// Overwrites the second half of a random key with how its history began. Every version stores and
-    /// replicates the key, so this works below format level 3 too.
+    /// Makes a cluster key by overwriting the second half of `random` with `foundation`, `term` and a
+    /// checksum.
+    ///
+    /// Older versions store and replicate the key unchanged, so this also works during an upgrade from before
+    /// 0.3.0.
     #[must_use]
     pub fn stamp(random: &PeerKey, foundation: Foundation, term: Term) -> PeerKey {
         let mut bytes = Vec::from(&random.as_bytes()[..SECRET_BYTES]);

@@ -72,7 +72,7 @@ impl Candidate {
         self.votes = earlier.votes.take();
     }
 
-    /// The election timeout ends no sooner than this.
+    /// Extends the election timeout to `deadline`, if it would expire earlier.
     pub(super) fn postpone(&mut self, deadline: Instant) {
         self.deadline = self.deadline.max(deadline);
     }

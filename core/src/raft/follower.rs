@@ -86,8 +86,8 @@ impl Follower {
         self.deadline = state.follower_deadline(now, from);
         state.followed_in = state.term();
         if state.mark.is_some() {
-            // This member may also have lost its vote of this term. Recording one for the elected
-            // leader keeps it from voting again.
+            // A member that has lost data may also have forgotten its vote in this term. Recording a vote for
+            // the elected leader keeps it from voting a second time.
             state.hard_state.vote.get_or_insert(from);
         }
         true
@@ -98,7 +98,7 @@ impl Follower {
         self.deadline = state.election_deadline(now);
     }
 
-    /// The election timeout ends no sooner than this.
+    /// Extends the election timeout to `deadline`, if it would expire earlier.
     pub(super) fn postpone(&mut self, deadline: Instant) {
         self.deadline = self.deadline.max(deadline);
     }
@@ -117,7 +117,7 @@ impl Follower {
         (self.is_leader_gone, self.deadline) = (true, self.deadline.min(deadline));
     }
 
-    /// The election timeout ends no later than this.
+    /// Shortens the election timeout to `deadline`, if it would expire later.
     pub(super) fn advance(&mut self, deadline: Instant) {
         self.deadline = self.deadline.min(deadline);
     }
@@ -193,8 +193,9 @@ impl Follower {
             self.reject(state, leader, prev, out);
             return Ok(());
         }
-        // The leader needs no response to a new commit index for entries that were acknowledged. If that
-        // acknowledgement was lost, the leader repeats the append, which then commits nothing.
+        // An append that only advances the commit index over acknowledged entries needs no response. If the
+        // earlier acknowledgement was lost, the leader repeats the append. The repeat does not advance the
+        // commit index, so it does get a response.
         let only_commits = entries.is_empty()
             && self.told == state.verified
             && last <= self.told
@@ -270,7 +271,8 @@ impl Follower {
         }
     }
 
-    /// Responds once in each round. The leader repeats a round only to send a new commit index.
+    /// Handles a heartbeat, and responds once per round number. The leader repeats a number only to send a
+    /// new commit index.
     fn on_heartbeat(
         &mut self,
         state: &mut Common,

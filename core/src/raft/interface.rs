@@ -1,4 +1,8 @@
 //! The input and output types of Raft, other than peer messages.
+//!
+//! The *replica* is the caller, which connects Raft to the WAL and the state machine. A *checkpoint* is a
+//! Raft snapshot on disk. In a *self-repair*, a member replaces its damaged or diverged data with the
+//! leader's.
 
 use alloc::vec::Vec;
 
@@ -160,7 +164,8 @@ pub enum Notice {
         /// The index at which the difference was detected.
         index: Index,
     },
-    /// A new leader could not get the cluster time from any member, and falls back on its wall clock.
+    /// A new leader could not get the cluster time (the clock by which v2 TTLs expire) from any member, and
+    /// falls back on its wall clock.
     TimeForgotten,
     /// A self-repair is complete: the member has fetched its data, and votes and serves again.
     Repaired,

@@ -475,7 +475,8 @@ impl Raft {
         }
     }
 
-    /// Fences this member, because its state after applying entry `at` has diverged.
+    /// Stops applying entries (*fences* this member), because its state after entry `at` differs from the
+    /// quorum's.
     ///
     /// Nothing more is applied until a snapshot is installed. Any snapshot beyond the applied index is
     /// accepted, even if the log already contains its entries. The member still stores entries and

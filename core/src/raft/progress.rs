@@ -74,7 +74,8 @@ pub(super) struct Progress {
     pub(super) read_up_to: Option<Position>,
     /// How long it takes to store an entry.
     pub(super) latency: Latency,
-    /// It was sent a snapshot in this term. It cannot campaign until it has loaded that.
+    /// The follower was sent a snapshot in this term. It cannot campaign until it has loaded the snapshot,
+    /// which makes it a poor target for a leadership transfer.
     pub(super) was_sent_snapshot: bool,
     flow: Flow,
     /// The follower has reconnected in this term, so it may have restarted and lost entries. An

@@ -10,7 +10,7 @@ use crate::identity::MemberId;
 
 /// Where the leader gets a follower's next entries.
 enum Source {
-    /// In the tail; the entry before them has this term.
+    /// The entries are in memory. The entry before them has this term.
     Memory(Term),
     /// On disk, from this index on.
     Disk(Index),
@@ -31,7 +31,7 @@ fn source(state: &Common, progress: &Progress) -> Source {
     }
 }
 
-/// Sends as many appends as the follower's window takes.
+/// Sends as many appends as the follower's limits on messages and bytes in flight allow.
 pub(super) fn replicate(
     state: &Common,
     to: MemberId,

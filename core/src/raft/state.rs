@@ -18,7 +18,8 @@ use crate::time::{Duration, Instant};
 /// Entries that all followers have may stay in memory up to `tail_bytes_max` divided by this: see
 /// [`Common::evict`].
 const RESERVE_PART: usize = 16;
-/// Elections allow for a WAL write of at most this many election timeouts.
+/// Election timeouts are extended to allow for slow WAL writes. A write counts as taking at most this many
+/// election timeouts.
 const SYNC_TIMEOUTS_MAX: u32 = 10;
 
 /// The state that all roles share.
@@ -68,7 +69,8 @@ pub(super) struct Common {
     pub(super) followed_in: Term,
     /// The peers that have reported, on their present connection, that they have lost nothing.
     pub(super) intact_peers: BTreeSet<MemberId>,
-    /// The members that would refuse writes as the leader, perhaps this one too. They are chosen last.
+    /// The members that would refuse writes as the leader, perhaps including this one. They campaign last,
+    /// and are avoided as targets of a leadership transfer.
     pub(super) unfit: BTreeSet<MemberId>,
     /// The latest time that the caller has passed in.
     pub(super) now: Instant,
@@ -227,13 +229,13 @@ impl Common {
     /// after its removal. So a candidate that does not know yet that the removal is committed can get
     /// its vote, and complete the removal.
     ///
-    /// The comparison still uses the term of the last entry. An entry may have been committed through a
-    /// later entry of a newer term, and a candidate may hold a conflicting entry of a term between the
-    /// two.
+    /// The removed member still compares with the term of its last entry, not the term at its commit index.
+    /// An entry may have been committed through a later entry of a newer term, and a candidate may hold a
+    /// conflicting entry of a term between the two.
     ///
-    /// A candidate whose last term is older is also accepted if this log has the candidate's last entry,
-    /// because the two logs are then equal up to it. This happens when a leader crashes after it has sent an
-    /// entry, but before it has synced that entry itself.
+    /// A removed member also accepts a candidate with an older last term if its own log has the candidate's
+    /// last entry, at or after the commit index: the two logs are then equal up to that entry. This happens
+    /// when a leader crashes after it has sent an entry, but before it has synced that entry itself.
     pub(super) fn accepts_candidate(&self, theirs: Position) -> bool {
         let last = self.log.last();
         if !self.is_removed {

@@ -1,4 +1,5 @@
-//! The first election after a leader is lost. All of this decides only when a pre-vote begins.
+//! Speeds up the first election after a leader is lost. This module only changes when members campaign, so it
+//! cannot affect safety.
 //!
 //! The followers lose their leader at the same moment, so they campaign in the order of their IDs
 //! instead of at random times. If that round elects nobody, the timeouts are random again.
@@ -80,7 +81,8 @@ impl Raft {
         }
     }
 
-    /// Applies the module's table to a pre-vote that was just answered.
+    /// After responding to a pre-vote request, advances, delays or withdraws this member's own campaign, as
+    /// the table in the module documentation describes.
     pub(super) fn on_pre_vote(&mut self, now: Instant, from: MemberId, request: Request) {
         let state = &self.state;
         let is_first_election =

@@ -55,7 +55,7 @@ impl Raft {
         self.state.may_campaign()
     }
 
-    /// See [`Self::set_fit`].
+    /// Whether `member` would accept writes as the leader, as recorded by [`Self::set_fit`].
     pub(crate) fn is_fit(&self, member: MemberId) -> bool {
         !self.state.unfit.contains(&member)
     }
@@ -90,8 +90,8 @@ impl Raft {
         self.state.commit_index
     }
 
-    /// The index at which this member's state was found to diverge, if any. A fenced state must not be
-    /// read.
+    /// The index at which this member's state was found to differ from the quorum's, if any. While this is
+    /// set, the state must not be read.
     #[must_use]
     pub fn fenced_at(&self) -> Option<Index> {
         self.state.fenced_at

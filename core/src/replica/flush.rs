@@ -135,7 +135,8 @@ impl Replica {
     }
 
     fn deliver_watches(&mut self, effects: &mut Effects) {
-        // An import replaces the store, so watches opened before it would never get another event.
+        // An import of an etcd cluster's data replaces the store, so watches opened before it would never get
+        // another event.
         if self.is_importing() {
             for id in self.watches.end_streams(self.machine.state_mut()) {
                 self.reply(id, Err(Failure::Importing), effects);

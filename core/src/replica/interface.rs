@@ -3,6 +3,9 @@
 //! The *driver* (the server or the simulator) does all I/O, in event-loop iterations called *turns*. A *lane*
 //! is one of its two disk queues, and a *ticket* numbers a batch in a lane. An *incarnation* numbers one
 //! start of a member.
+//!
+//! A *format level* is a version of the commands and messages that members exchange. An *import* copies the
+//! data of a running etcd cluster.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;

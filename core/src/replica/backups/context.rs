@@ -18,7 +18,7 @@ use crate::time::{Duration, Instant, Now, WallTime};
 const RETRY_MAX: Duration = Duration::from_secs(10);
 /// A read-index round that takes longer is presumed lost, and is retried.
 const BARRIER_RETRY: Duration = Duration::from_secs(2);
-/// Each member checks the target once per this many log intervals.
+/// Each member checks the backup target once per this many log upload intervals.
 const INTERVALS_PER_CHECK: u32 = 6;
 
 pub(super) fn check_interval(policy: &Policy) -> Duration {
@@ -34,7 +34,8 @@ pub(super) fn patience(policy: &Policy) -> Duration {
 pub(super) struct Context<'a> {
     pub(super) now: Now,
     pub(super) member: MemberId,
-    /// The applied state. It always has a cluster key, because backups do not start before that is applied.
+    /// The applied state. It always has a cluster key (the secret that the first leader commits, which
+    /// identifies this cluster's log), because backups do not start before that key is applied.
     pub(super) state: &'a State,
     pub(super) applied: Index,
     pub(super) policy: &'a Policy,

@@ -14,7 +14,8 @@ use crate::raft::Index;
 use crate::replica::JobId;
 use crate::time::{Duration, Instant, WallTime};
 
-/// An unchanged state is stored again after so many intervals, or after this time if that is sooner.
+/// Even if the state is unchanged, a full backup is stored after this many backup intervals, or after
+/// `IDLE_TIME_MAX` if that is sooner.
 const IDLE_INTERVALS: u32 = 24;
 const IDLE_TIME_MAX: Duration = Duration::from_secs(24 * 3_600);
 

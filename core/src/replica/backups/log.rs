@@ -33,15 +33,15 @@ pub(super) struct Leadership {
 impl Leadership {
     /// An upper bound on what this cluster can have uploaded, provided that this member is still the leader.
     pub(super) fn extent(self, context: &Context<'_>) -> Extent {
-        // During shutdown, a member may upload in a term that another member led. It does not know for how
-        // long, so it accepts any uptime.
+        // `uptime` is how long the leader of the term has led. During shutdown, a member may upload in a term
+        // that another member led for an unknown time, so the bound is then unlimited.
         let led = context.now.monotonic.since(self.since).as_millis() as u64;
         let uptime = if context.is_stopping { u64::MAX } else { led };
         Extent { index: context.applied, term: self.term, uptime }
     }
 }
 
-/// What a log upload reports to its session.
+/// What a log upload reports to its caller, which coordinates the leader's backup tasks.
 pub(super) enum Event {
     /// Every write before this moment is stored.
     Complete(Moment),
@@ -171,7 +171,8 @@ impl LogUpload {
         self.entries.last().map_or(self.tip.index, |entry| entry.index).next()
     }
 
-    /// Reads more of a round, stores what was read, or ends it.
+    /// Takes the round's next step: reads more entries from the WAL, uploads those that were read, or ends
+    /// the round.
     fn continue_round(&mut self, context: &mut Context<'_>) -> Option<Event> {
         if let Some(fact) = self.facts.pop() {
             self.store_note(fact, context);

@@ -45,7 +45,8 @@ impl PeerReports {
 }
 
 impl Context<'_> {
-    /// Where the cluster is backed up. Below format level 3, only a leader's report says so.
+    /// The cluster's backup target and key. From format level 3 (version 0.3.0) on, they are in the
+    /// replicated state. Otherwise they come from the last leader's report.
     pub(super) fn record(&self) -> Option<&Record> {
         self.state.backup_record().or_else(|| self.peers.stored.as_ref().map(|(record, _)| record))
     }
@@ -68,7 +69,7 @@ impl Context<'_> {
         checked.count() + 1 >= self.state.membership().members.len()
     }
 
-    /// Whether another member would encrypt a backup that has yet to begin.
+    /// Whether the cluster has no backup yet, and another member has reported an encryption key.
     pub(super) fn expects_encryption(&self) -> bool {
         self.record().is_none() && self.peers.reports.values().any(|report| report.key.is_some())
     }

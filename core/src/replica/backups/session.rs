@@ -103,7 +103,7 @@ impl Session {
         self.uploads()?.log.as_ref()
     }
 
-    /// Makes the next upload of the log due, and a full backup if that is wanted.
+    /// Makes the next log upload due now, and also a full backup if `wants_full` is set.
     pub(super) fn hurry(&mut self, wants_full: bool) {
         self.wants_full |= wants_full;
         match &mut self.stage {
@@ -291,7 +291,7 @@ impl Session {
         }
     }
 
-    /// Takes the result of a task. Those that nothing waits for are ignored.
+    /// Handles the result of a backup task, or ignores it if this session no longer waits for that task.
     pub(super) fn on_done(
         &mut self,
         (id, outcome): (JobId, Outcome),

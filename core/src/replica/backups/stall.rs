@@ -14,7 +14,7 @@ pub(super) enum StallTimer {
 }
 
 impl StallTimer {
-    /// Returns a moment at which this member still led, if an audit is due.
+    /// If an audit is due, returns a moment at which a quorum confirmed this member's leadership.
     pub(super) fn advance(
         &mut self,
         is_failing: bool,

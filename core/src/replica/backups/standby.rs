@@ -56,7 +56,7 @@ impl Standby {
         };
     }
 
-    /// Forgets the last verdict, because this member leads.
+    /// Discards the result of the last check, because this member has become the leader.
     pub(super) fn suspend(&mut self) {
         (self.verdict, self.due) = (None, Instant(0));
     }

@@ -28,13 +28,14 @@ pub(super) struct Start {
     pub(super) former: Option<Series>,
     /// A full backup is due at once, because no series can be continued or the encryption key has changed.
     pub(super) needs_full: bool,
-    /// The cluster has backed up to this target, which has no trace of that.
+    /// The cluster is known to have backed up to this target, but those files are gone.
     pub(super) has_vanished: bool,
     /// To be stored before the first log piece.
     pub(super) facts: Vec<Fact>,
 }
 
-/// Compares the ends of series with the member's log, the furthest first.
+/// Finds this cluster's series by comparing each candidate's last entry with the member's log. It starts with
+/// the candidate that reaches furthest.
 pub(super) struct Takeover {
     survey: Survey,
     /// The candidates before this index have yet to be compared.
@@ -63,8 +64,8 @@ impl Takeover {
 
     /// Requests the next entry to compare. None if the search is over.
     ///
-    /// Leadership must have been confirmed after the survey, so that anything beyond `own` is known to be
-    /// another cluster's.
+    /// `own` is the most that this cluster can have uploaded. Leadership must have been confirmed after the
+    /// survey, so that a candidate beyond `own` is known to be another cluster's, and not a later leader's.
     pub(super) fn read_next(
         &mut self,
         own: Extent,
@@ -124,8 +125,8 @@ impl Takeover {
         let record = context.record().filter(|it| it.branch.history == context.history().id);
         let recorded = record.map(|record| record.branch);
         let labels = || candidates.iter().filter_map(|candidate| candidate.label);
-        // If the log cannot decide, use the branch in the backup record, or without a record the history's
-        // only branch.
+        // If the log confirms no candidate, use the branch that the cluster has recorded as its backup. If
+        // none is recorded and the history has only one branch, use that.
         let presumed = self.undecided.iter().chain(&candidates[..self.left]).find(|candidate| {
             let is_only = recorded.is_none() && labels().count() == 1;
             candidate.label.is_some_and(|label| is_only || recorded == Some(label.branch))

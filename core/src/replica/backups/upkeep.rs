@@ -23,7 +23,7 @@ use crate::time::{Duration, Instant, Now, WallTime};
 const READ_PAUSE: Duration = Duration::from_millis(10);
 /// After this many consecutive read failures, the error is reported and the piece is skipped.
 const TRIES: u32 = 3;
-/// How many losses and series a report names.
+/// The most items in each list of the leader's report, such as lost files or other clusters' backups.
 const NAMED_MAX: usize = 3;
 
 /// One verification pass over the retained pieces.
@@ -55,7 +55,8 @@ pub(super) struct Upkeep {
     /// When the previous leader verified all pieces. The next pass is scheduled from this time, so that an
     /// election causes no extra pass.
     pub(super) inherited: Option<WallTime>,
-    /// The last audit began while uploads were failing, so a failure of its own is not reported.
+    /// The last audit began while uploads were failing. If the audit fails too, that is not reported
+    /// separately.
     is_stalled: bool,
     verified: Option<WallTime>,
     read_failure: Option<String>,

@@ -176,7 +176,7 @@ fn refuse_transfer(view: &View<'_>, target: MemberId) -> Option<Failure> {
         return Some(Failure::NotLeader);
     }
     let votes = members.get(&target).is_some_and(|member| !member.is_learner);
-    // A target that refuses writes is acceptable only if the leader refuses them too.
+    // Reject a leadership transfer to a member that would refuse writes, unless this leader refuses them too.
     let is_worse = !view.raft.is_fit(target) && view.raft.is_fit(view.member);
     (!votes || is_worse).then_some(Failure::BadTransferee)
 }

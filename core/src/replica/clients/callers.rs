@@ -16,8 +16,10 @@ use crate::store::v2;
 use crate::store::v2::auth::{Access, Change, ChangeError, Claim, ROOT, User};
 
 impl Replica {
-    /// Whether the local users and roles can be trusted: the state is not known to be corrupt, and is no
-    /// older than this member's joining or than what it served before its restart.
+    /// Whether the local users and roles can be trusted.
+    ///
+    /// The state must not be known to be corrupt. It must also include everything committed before this
+    /// member joined, and everything that the member served before its restart.
     #[must_use]
     pub fn has_caught_up(&self) -> bool {
         let is_wrong = self.raft.fenced_at().is_some() || self.storage.is_overruled();

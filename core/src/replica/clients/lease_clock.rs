@@ -103,7 +103,8 @@ impl LeaseClock {
         self.ends.behind(last).map(|(id, end)| (id, end.since(self.time)))
     }
 
-    /// Sets an expiry time that may be reported to a client, so `inherit` must not shorten it.
+    /// Sets an expiry time that may be reported to a client, and marks the lease as renewed so that `inherit`
+    /// cannot shorten it.
     fn promise(&mut self, id: LeaseId, end: Instant) {
         if let Some(renewed) = &mut self.renewed {
             renewed.insert(id, ());

@@ -287,7 +287,8 @@ impl Replica {
     /// Answers the confirmed renewals that no unapplied entry can affect.
     pub(crate) fn answer_renewals(&mut self, effects: &mut Effects) {
         let is_due = self.reads.take_new_renewals() && !Bug::WaitingRenewal.is_planted();
-        // Without a clock, entries of earlier terms are not applied yet.
+        // A leader has no lease clock until it has applied all entries of earlier terms, and cannot renew
+        // before then.
         if !is_due || self.leases.clock.is_none() {
             return;
         }
@@ -301,7 +302,7 @@ impl Replica {
     }
 
     /// Updates the lease clock from the applied entries, and revokes expired leases. These revocations are
-    /// never forwarded or parked, because they are valid only in this term.
+    /// never forwarded or queued for a later leader, because they are valid only in this term.
     pub(crate) fn keep_leases(&mut self, effects: &mut Effects) {
         let changed = self.machine.take_changed_leases();
         let (now, term) = (self.now.monotonic, self.raft.term());

@@ -1,4 +1,5 @@
-//! Commands that are in no log yet, and the window that limits how many are sent at once.
+//! Commands that wait to be proposed or forwarded (are *parked*), and the window that limits how many are
+//! sent at once. A command's *counter* is its sequence number at this member.
 //!
 //! Sending a command copies it several times. So only a window of bytes is in flight, from submission
 //! to apply, and the rest stays parked. Small and large commands have a window each, because they take
@@ -85,8 +86,9 @@ impl Outbox {
         }
     }
 
-    /// Resets the windows. The commands in flight may never be applied here, so they must not block the
-    /// others.
+    /// Resets the windows after a leader change, a lost connection to the leader, or a snapshot installation.
+    ///
+    /// The commands in flight may then never be applied here, so they must not block the parked ones.
     pub(crate) fn reopen(&mut self) {
         self.epoch += 1;
         self.queues.iter_mut().for_each(|it| it.in_flight_bytes = 0);

@@ -1,5 +1,5 @@
-//! Gets commands into the log: a leader appends them, and a follower forwards them. They are parked while
-//! there is no leader or too many are in flight.
+//! Gets commands into the log: a leader appends them, and a follower forwards them. They are *parked* (queued
+//! on this member) while there is no leader or too many are in flight.
 
 use alloc::collections::{BTreeSet, VecDeque};
 
@@ -42,13 +42,14 @@ pub(crate) struct Way<'a> {
     pub(crate) raft: &'a mut Raft,
     pub(crate) peers: &'a Peers,
     pub(crate) membership: &'a Membership,
-    /// The cluster's format level, as applied here.
+    /// The cluster's format level, as applied here. It determines which commands and messages all members can
+    /// decode.
     pub(crate) level: Level,
     pub(crate) store: &'a v3::Store,
     pub(crate) shortage: Shortage,
     /// An import of an etcd cluster's data is about to begin, so no client's write may reach the log.
     pub(crate) awaits_import: bool,
-    /// The command was parked after its admission, so those checks may be stale.
+    /// The command was parked after it passed the admission checks, so their results may be stale.
     pub(crate) has_waited: bool,
     /// The leader understands [`Message::ForwardInTerm`].
     pub(crate) names_term: bool,
@@ -175,7 +176,8 @@ impl Proposals {
         {
             return self.refuse(counter, Failure::Membership(refusal));
         }
-        // Check again here, because the command may have been parked before the import was announced.
+        // Admission has checked for a pending import, but the command may have been parked since before this
+        // member learned of one.
         if way.awaits_import
             && Command::decode(payload.clone()).is_ok_and(|it| it.body.is_client_write())
         {
@@ -237,7 +239,7 @@ impl Proposals {
         self.refuse(counter, failure)
     }
 
-    /// Fails a command of this incarnation that was refused before it reached the log.
+    /// Fails a command that this process proposed, and that was refused before it reached the log.
     pub(crate) fn refuse(&mut self, counter: u64, failure: Failure) -> Told {
         self.writes.refuse(counter).flatten().map(|request| (request, failure))
     }

@@ -69,7 +69,7 @@ pub(crate) enum Purpose {
     },
     /// See [`Request::V3LogIn`].
     LogIn(String, Password, Asker),
-    /// The backup schedule learns that this member still leads.
+    /// Confirms to the backup schedule that this member is still the leader.
     Backup,
 }
 

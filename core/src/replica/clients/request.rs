@@ -1,4 +1,7 @@
 //! The parsed client requests that a replica accepts, and its responses.
+//!
+//! The *driver* is the server or the simulator, which does the replica's I/O. The *format level* is the
+//! version of the commands and messages that all members of the cluster support.
 
 use alloc::boxed::Box;
 use alloc::rc::Rc;
@@ -349,7 +352,8 @@ pub struct Reply {
 /// The body of a reply.
 #[derive(Clone, Debug)]
 pub enum Response {
-    /// To a v2 write or read. The error is the store's, and is replicated like a success.
+    /// The response to a v2 write or read. An error comes from the store, so for a write it is the same on
+    /// every member.
     V2(Result<Rc<v2::Event>, v2::Error>),
     /// The response to a large v2 read. The caller streams it from the store ([`v2::Store::list`]) as of
     /// `Header::v2_index`, and must cancel the request afterwards.
@@ -378,7 +382,8 @@ pub enum Response {
     },
     /// Whether the password was right.
     Authenticated(bool),
-    /// To a v3 request. The error is the store's, and is replicated like a success.
+    /// The response to a v3 request. An error comes from the store, so for a write it is the same on every
+    /// member.
     V3(Result<v3::Answer, v3::Error>),
     /// The response to a cluster-wide maintenance request.
     Maintenance(Maintenance),
@@ -410,7 +415,7 @@ pub struct LeaseTime {
 }
 
 impl Response {
-    /// Whether more may come, until the request is cancelled.
+    /// Whether more responses to the same request may follow, until the request is cancelled.
     #[must_use]
     pub fn is_open(&self) -> bool {
         let is_open_v3 =

@@ -6,7 +6,8 @@ use crate::raft::{Index, Raft};
 use crate::store::command;
 use crate::store::v3::LeaseId;
 
-/// Each entry is looked at once, however many renewals arrive while apply is slow.
+/// The leases that are about to be revoked, and so must not be renewed. Each log entry is scanned only once,
+/// however many renewals arrive while apply is slow.
 #[derive(Debug, Default)]
 pub(super) struct Revocations {
     scanned: Index,

@@ -142,8 +142,8 @@ impl Replica {
         }
     }
 
-    /// etcd reads the auth-enabled flag from the v2 store for each keys request, and its statistics count
-    /// that read.
+    /// Counts one extra read in the v2 statistics for each keys request. That matches etcd, which reads its
+    /// auth-enabled flag from the v2 store each time.
     fn count_v2(&self, request: &Request) {
         if let Request::Write(Body::V2(_)) | Request::Read(Read::V2Get { .. } | Read::V2Watch(_)) =
             request.asked()
@@ -166,7 +166,8 @@ impl Replica {
         }
     }
 
-    /// The cluster time. The leader maintains it, and other members only read it.
+    /// The cluster time: the clock that timestamps commands and expires v2 TTLs. The leader maintains it, and
+    /// other members only read it.
     pub(crate) fn keep_time(&mut self) -> WallTime {
         let Self { now, raft, machine, clock, .. } = self;
         if raft.role() != RoleName::Leader {

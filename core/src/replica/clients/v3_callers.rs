@@ -66,8 +66,8 @@ impl Replica {
             _ => false,
         };
         if !self.shows_state() && !is_known && !is_local {
-            // Replaying the local log does not reveal what others have committed, so this wait does not
-            // replace a read-index round.
+            // The request waits until the local state may be served. That does not reveal what other members
+            // have committed, so the wait does not count as a read-index round, and must not set `is_late`.
             let is_late = is_late || Bug::StaleRefusal.is_planted();
             let read = self.identify_later(id, (credential, request), is_late);
             return self.early.push(read);

@@ -47,7 +47,8 @@ pub(crate) struct Writes {
     has_applied: bool,
     /// A lower bound on the terms of the submitted commands that may have to be submitted again.
     oldest_term: Option<Term>,
-    /// The commands below this counter may be in a snapshot that was installed.
+    /// The commands below this counter may be in an installed snapshot. They cannot be proved lost, so a new
+    /// term does not resubmit them.
     provable_from: u64,
     /// Maps requests to their commands' counters, for the counters below `indexed_below`. It is filled
     /// lazily, by `withdraw`.
@@ -244,7 +245,8 @@ impl Writes {
         self.oldest_term.is_some_and(|oldest| oldest < term)
     }
 
-    /// An entry of this term is applied: parks the commands of earlier terms, which are lost.
+    /// Called when an entry of the term `applied` is applied. Commands that were submitted for earlier terms
+    /// can no longer commit, so this parks them for another attempt.
     pub(crate) fn reclaim(&mut self, applied: Term) {
         if !self.is_undecided(applied) {
             return;

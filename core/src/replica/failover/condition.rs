@@ -15,7 +15,7 @@ pub enum LeaderReason {
     /// It won an ordinary election.
     #[default]
     Elected,
-    /// An operator moved the leadership. That outranks priority and distance.
+    /// An operator transferred the leadership. That choice overrides the reasons `Priority` and `Distance`.
     Operator,
     /// The previous leader was stopped.
     Shutdown,
@@ -90,7 +90,7 @@ impl Default for PlacementPolicy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Link {
     pub(super) peer: MemberId,
-    /// The shortest of the recent samples, so that queues and busy CPUs do not count.
+    /// The shortest of the recent round-trip times, which filters out delays from queues and busy CPUs.
     pub(super) round_trip: Option<Duration>,
     /// The link has worked for some seconds, and no report is overdue.
     pub(super) is_steady: bool,

@@ -18,10 +18,12 @@ pub(super) struct Impairment {
     /// How long `applicable` has not advanced while the others committed.
     left_behind_for: Duration,
     is_left_behind: bool,
-    /// For how long one WAL write has waited while the others were a quorum with fast disks.
+    /// How long this member's current WAL write has been pending, counted only while the other voters with
+    /// fast disks form a quorum.
     hung_for: Duration,
     is_hung: bool,
-    /// For how long it has reached no leader, without an election that could give it one.
+    /// How long this member has had no link to a leader, counted only while no election can help: it reaches
+    /// no quorum, or its peers already have a leader.
     pub(super) cut_off_for: Duration,
 }
 
@@ -58,7 +60,7 @@ impl Impairment {
         self.cut_off_for = count(self.cut_off_for, is_left_out);
     }
 
-    /// A stall begins in a review, and ends with the first progress.
+    /// Whether this member is stalled. Only a review declares a stall, but any progress ends it at once.
     pub(super) fn is_stalled(&self, now: Instant, raft: &Raft) -> bool {
         self.is_left_behind && raft.applicable_index() == self.applicable
             || self.is_hung && raft.wal_wait(now) >= self.hung_for

@@ -48,7 +48,7 @@ pub(super) struct Failover {
 struct Facts {
     member: MemberId,
     timeout: Duration,
-    /// The connected peers of an earlier version.
+    /// The connected peers whose version is too old to send a `Condition`.
     older: BTreeSet<MemberId>,
     /// This member has caught up, is not installing a snapshot, and is not stopping.
     is_in_service: bool,
@@ -222,15 +222,18 @@ impl Replica {
         self.failover.placement.reason(self.raft.term())
     }
 
-    /// Whether this member and that peer both know the messages of format level 4. None of them is
-    /// stored, so they need not wait for the upgrade to be finalized.
+    /// Whether this member and `peer` both support format level 4 (version 0.4.0).
+    ///
+    /// That level's messages change nothing on disk, so they may be used while the upgrade can still be
+    /// rolled back.
     pub(super) fn shares_level_four(&self, peer: MemberId) -> bool {
         let theirs = self.state().level() >= Level::Four || self.levels.of(peer) >= Level::Four;
         theirs && self.levels.supported() >= Level::Four
     }
 
     pub(super) fn review_due(&self) -> Option<Instant> {
-        // A member that has become the only one reviews until its old obstacles are cleared.
+        // A sole member needs no reviews, except to clear the obstacles that it reported while it still had
+        // peers.
         let has_news = !self.is_alone() || !self.failover.obstacles.is_empty();
         (has_news && self.levels.supported() >= Level::Four).then_some(self.failover.review_at)
     }

@@ -10,10 +10,10 @@ use crate::time::{Duration, WallTime};
 
 /// An obstacle is reported after this many reviews, because members notice a change at different moments.
 const REVIEWS: u32 = 4;
-/// The minimum commit stall that is reported. A leader that can resign has done so by then.
+/// The minimum commit stall that is reported. It leaves the leader time to resolve the stall by resigning.
 const COMMIT_WAIT_MIN: Duration = Duration::from_secs(3);
-/// How long a link counts as blocked after a timeout. A client that retries its large write causes the next
-/// timeout within this time.
+/// How long a link counts as blocked after a large message has timed out on it. If a client keeps retrying a
+/// large write, the next timeout comes within this time, so the obstacle stays reported.
 const BLOCKED_FOR: Duration = Duration::from_secs(15);
 
 /// Something that keeps writes from completing, although the members concerned are running.

@@ -23,7 +23,8 @@ use crate::identity::MemberId;
 use crate::raft::{Configuration, Index, Term};
 use crate::time::Duration;
 
-/// A voter is much closer if it saves half of the round trip, and at least this.
+/// A voter counts as much closer to a quorum if its round trip is at most half of the leader's, and shorter
+/// by at least this much.
 const SAVING_MIN: Duration = Duration::from_millis(10);
 /// After this many reviews, a transfer no longer adds to the back-off. By default that is 20 minutes.
 const MEMORY: u64 = 2_400;
@@ -110,7 +111,8 @@ pub(super) fn wanted(
     )
 }
 
-/// The voter that would win an election among those that respond, are idle, and still lack entries.
+/// A successor for a leader whose entries do not reach its followers. It must be able to win an election with
+/// only the votes of followers that respond and are idle, but still lack entries.
 fn starved_successor(
     leader: Voter<'_>,
     voters: &[Voter<'_>],
@@ -159,11 +161,12 @@ fn advantage(
 #[derive(Debug, Default)]
 pub(super) struct Placement {
     reviews: u64,
-    /// For the present term and the next one. A term without an entry began with an election.
+    /// The reasons for the present term and the next one. A term that is missing here began with an ordinary
+    /// election.
     reasons: BTreeMap<Term, LeaderReason>,
     /// For each reason, the number of recent moves, and the review of the last one.
     moves: BTreeMap<LeaderReason, (u32, u64)>,
-    /// The moves into all terms up to this one are counted.
+    /// The last term whose leadership transfer is already counted in `moves`.
     counted: Term,
     /// The term, the reason, and the review since which a move has been wanted.
     wanted_since: Option<(Term, LeaderReason, u64)>,
@@ -211,7 +214,8 @@ impl Placement {
         let (_, reason) = wanted?;
         let before = before.filter(|it| (it.0, it.1) == (term, reason));
         let since = before.map_or(self.reviews, |it| it.2);
-        // The first three reasons block clients, so their back-off has a lower cap.
+        // `NoCommits`, `Reach` and `DiskSpace` mean that clients are blocked, so their back-off has a lower
+        // cap.
         let (reviews, doublings_max): (u64, u32) = match reason {
             LeaderReason::NoCommits | LeaderReason::Reach | LeaderReason::DiskSpace => (3, 4),
             LeaderReason::Priority => (10, 7),

@@ -11,7 +11,8 @@ use crate::time::{Duration, Instant};
 const LINKS_MAX: usize = 64;
 /// The round-trip time is the minimum of this many samples, which span 15 election timeouts.
 const SAMPLES: usize = 30;
-/// A member that starts has connected to all its peers after this time.
+/// A link counts as steady once it has been up for this long. That gives a member that has just started time
+/// to connect to all its peers.
 const STEADY_AFTER: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default)]
@@ -84,7 +85,8 @@ impl Survey {
         self.all().find(|(id, _)| *id == peer).map(|(_, condition)| condition)
     }
 
-    /// The links that are up, and those to the `older` peers, which send no reports.
+    /// The links that are up, plus one to each peer in `older`: the connected peers whose version sends no
+    /// reports.
     pub(super) fn links(
         &self,
         now: Instant,

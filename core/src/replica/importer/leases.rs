@@ -23,7 +23,7 @@ const GRACE: Duration = Duration::from_secs(IMPORT_GRACE_SECONDS);
 /// How long the source's report of an expired lease stays valid. An election at the source can revive the
 /// lease.
 const CONFIRMATION: Duration = Duration::from_secs(2);
-/// How many leases are looked at in each check besides the held ones.
+/// How many leases each check of the source queries, in addition to the held ones.
 const SCAN: usize = IMPORT_LEASES_PER_CHECK / 4;
 
 /// What the leader of one term knows about the leases at the source.
@@ -95,7 +95,8 @@ impl SourceLeases {
         held.chain(scan.filter(is_wanted)).collect()
     }
 
-    /// The source has answered with the seconds that these leases have left, or a negative number.
+    /// Handles the source's response. `left` has each lease's remaining TTL there in seconds, negative if it
+    /// has expired.
     pub(super) fn on_answer(&mut self, left: &[(LeaseId, i64)], now: Instant, state: &State) {
         self.heard_at = Some(now);
         self.scanned = state.v3().leases(self.scanned).nth(SCAN - 1).map(|(id, _)| id);

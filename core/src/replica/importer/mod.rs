@@ -4,8 +4,9 @@
 //! *fence*), and then enables them here (the *switch*). Afterwards the leader *watches* the source, to notice
 //! writes and lease renewals that still happen there.
 //!
-//! Leader and driver take turns. The leader reports the applied state in a job, the driver reads from
-//! the source and returns the next step, and the leader reports again once that is applied.
+//! The leader and its *driver* (the server or the simulator, which does the I/O) take turns. The leader
+//! reports the applied state in a job, the driver reads from the source and returns the next step, and the
+//! leader reports again once that step is applied.
 
 mod beginning;
 mod leases;
@@ -72,7 +73,8 @@ impl ImportReport {
     }
 }
 
-/// What is too costly to be in every report.
+/// Details of the applied state that are costly to compute, so a report has them only on the driver's
+/// request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ImportInspection {
@@ -182,7 +184,8 @@ impl Replica {
         self.state().is_importing() || self.awaits_import()
     }
 
-    /// Whether this member has `--import-from`, but its finished import has no watch, as after a restore.
+    /// Whether this member has `--import-from` and the import is finished, but the replicated state needed to
+    /// watch the source is missing, as after a restore.
     #[must_use]
     pub fn has_lost_import_watch(&self) -> bool {
         self.importer.as_ref().is_some_and(|importer| importer.has_driver)
@@ -209,7 +212,8 @@ impl Replica {
         }
     }
 
-    /// Whether the keys are incomplete, or the source's users are not known.
+    /// Whether clients may not read keys yet, because the copy is incomplete or the source's users are not
+    /// known.
     #[must_use]
     pub fn import_hides_keys(&self) -> bool {
         let lacks_users = |watch: &SourceWatch| watch.observed.are_users_unknown;
@@ -257,8 +261,8 @@ impl Replica {
         self.importer.as_mut().is_some_and(|importer| importer.leases.holds(id, now, state))
     }
 
-    /// Whether a lease may be renewed at the source without this cluster noticing. A lease checkpoint would
-    /// then let the next leader expire it early.
+    /// Whether a lease may be renewed at the source without this cluster noticing. If so, recording its
+    /// remaining TTL in the log (a lease checkpoint) could make the next leader expire it early.
     pub(super) fn shares_imported_lease(&self, id: LeaseId) -> bool {
         let (now, state) = (self.now.monotonic, self.machine.state());
         match &self.importer {

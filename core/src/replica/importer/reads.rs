@@ -24,7 +24,7 @@ const RETRY: Duration = Duration::from_millis(500);
 /// The reads that wait for the source.
 #[derive(Default)]
 pub(in crate::replica) struct SourceReads {
-    /// With the number that each waits for, in ascending order.
+    /// Each read with the `WantReads` number that it waits for, in ascending order.
     waiting: VecDeque<(u64, Pending)>,
     /// The last number that this member has asked for, and when.
     asked: (u64, Instant),
@@ -53,7 +53,8 @@ impl Replica {
         }
     }
 
-    /// Answers the reads that can be answered or have failed, and asks the leader for the others.
+    /// Responds to the waiting reads that can be served or have failed, and proposes `WantReads` for the
+    /// rest.
     pub(in crate::replica) fn advance_source_reads(&mut self, effects: &mut Effects) {
         let now = self.now.monotonic;
         while let Some((number, read)) = self.source_reads.waiting.front() {

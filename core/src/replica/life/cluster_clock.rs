@@ -36,7 +36,7 @@ const DRIFT: u32 = 1_000;
 pub(crate) struct ClusterClock {
     time: WallTime,
     at: Instant,
-    /// The newest entry whose stamp was seen.
+    /// The newest log entry whose timestamp this clock has seen.
     newest: Position,
     /// `time` was tracked continuously, by this member or by the peer that reported it.
     is_known: bool,

@@ -22,7 +22,8 @@ impl Replica {
         if self.is_repairing() {
             return !self.awaits_repair();
         }
-        // The command may have arrived inside a snapshot.
+        // The member's own command may have arrived inside a snapshot, so also look for its effect in the
+        // state.
         let published = self.state().published_in(self.member);
         published.is_some_and(|start| life.includes(start)) || Bug::JoinerServesEmpty.is_planted()
     }

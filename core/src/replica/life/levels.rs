@@ -94,7 +94,7 @@ impl Levels {
         self.reported_by(member).unwrap_or_default()
     }
 
-    /// The same, but None for a member that is unreachable.
+    /// The highest level that a member supports, or None if the member is unreachable.
     #[must_use]
     pub fn reported_by(&self, member: MemberId) -> Option<Level> {
         match member == self.member {
@@ -213,7 +213,8 @@ impl Levels {
         Some(is_new || is_requested || is_overdue || Bug::UnaskedFinalize.is_planted())
     }
 
-    /// The raise is in the log. It commits in this term, or the next leader decides again.
+    /// Records that an entry that raises the level is in the log. It commits in this term, or the next leader
+    /// decides again.
     pub(crate) fn proposed(&mut self, term: Term, level: Level) {
         self.proposed = Some((term, level));
     }

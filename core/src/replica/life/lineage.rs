@@ -16,12 +16,13 @@ use crate::store::command::{Body, Command};
 pub(crate) enum Beginning {
     /// It is an initial member of a bootstrap or a restore.
     Known(Foundation),
-    /// It has served under a version before 0.3.0, which generates no cluster key if it has a peer secret.
+    /// The member has served under a version before 0.3.0. Those versions generate no cluster key if the
+    /// operator has configured a peer secret.
     OlderVersion,
     /// The member joins or repairs itself. Before its last restart, a leader sent it the start of a log with
     /// this foundation.
     Received(Foundation),
-    /// It joins, or repairs itself.
+    /// The member is joining or repairing itself, and does not know the foundation.
     Unknown,
 }
 
@@ -73,7 +74,8 @@ impl Replica {
         state.v3().live_keys() > 0 || !state.v2().is_empty() || self.has_unapplied_writes()
     }
 
-    /// The cluster key that a leader proposes, given a random one.
+    /// The cluster key that this member proposes as the leader: `random`, with the foundation encoded in it
+    /// if that is known.
     #[must_use]
     pub fn first_key(&self, random: PeerKey) -> PeerKey {
         // An initial member that starts late may lead a cluster that an older version has already used. Its

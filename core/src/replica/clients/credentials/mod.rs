@@ -1,9 +1,10 @@
-//! Schedules password hashing and verification as jobs of the driver, and caches the results.
+//! Schedules password hashing and verification as jobs, which the driver (the server or the simulator) runs
+//! outside the event loop, and caches the results.
 //!
 //! bcrypt deliberately takes tens of milliseconds, so it runs as a job. The cache holds digests of the stored
-//! hash and the password, keyed with a secret that each incarnation generates. A digest does not reveal the
-//! password. It covers the stored hash, so it stops matching once the password is changed or the user is
-//! removed.
+//! hash and the password, keyed with a secret that is generated anew after each start. A digest does not
+//! reveal the password. It covers the stored hash, so it stops matching once the password is changed or the
+//! user is removed.
 //!
 //! A password that was recently verified or set is accepted at once. A first login has to queue with all
 //! other attempts, including guesses: see `queue`.

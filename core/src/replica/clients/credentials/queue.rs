@@ -1,4 +1,4 @@
-//! The fair queue of password checks that wait for the driver.
+//! The fair queue of password checks that wait for a hashing thread.
 //!
 //! A check takes tens of milliseconds, and any client can request one. A client that guesses passwords must
 //! not lock out a legitimate user, although the two look alike: they may share a host, and may use a new

@@ -20,7 +20,7 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// A fixture whose secret is already generated.
+    /// A fixture that has already generated the secret with which cached password results are keyed.
     fn new() -> Self {
         let mut fixture = Self::default();
         assert_eq!(fixture.ask(1, "h", "first"), None);
@@ -50,7 +50,7 @@ impl Fixture {
         }
     }
 
-    /// The jobs that the driver gets now.
+    /// Takes the password jobs that are ready to start.
     fn jobs(&mut self) -> Vec<JobId> {
         let Self { credentials, ids } = self;
         core::iter::from_fn(|| credentials.next_job(ids)).map(|(id, _)| id).collect()
