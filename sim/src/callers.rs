@@ -1,8 +1,8 @@
 //! The v2 auth workload: users and guests of the v2 store, and administrators who change permissions.
 //!
-//! In some worlds, clients send requests as users. The first requests create users and a role, and enable
-//! authentication. After that, permissions keep changing, so a user can lose a permission while one of that
-//! user's writes is in flight.
+//! In some simulated runs, clients send requests as users. The first requests create users and a role, and
+//! enable authentication. After that, permissions keep changing, so a user can lose a permission while one of
+//! that user's writes is in flight.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -55,8 +55,8 @@ impl Callers {
         }
     }
 
-    /// Like `speak`, but for HTTP, where `Claim::slash` and `Claim::recursive` follow from the request. A
-    /// user's password never changes, so it is known which requests carry a wrong one.
+    /// Like `speak`, but returns only requests that HTTP can express (see `over_http`). A user's password
+    /// never changes, so it is known which requests carry a wrong one.
     pub fn speak_over_http(&mut self, request: Request) -> Request {
         let spoken = self.speak(request);
         let caller = spoken.claim().map_or(Caller::Guest, |claim| claim.caller.clone());

@@ -13,7 +13,7 @@ use crate::faults::{Fault, Part, Swarm};
 pub struct Case {
     /// Of the faults that the seed drew, only these strike.
     pub faults: Option<BTreeSet<Fault>>,
-    /// Only these parts of the world exist.
+    /// Of the optional features of a run (leases, watchers and so on), only these may be used.
     pub parts: Option<BTreeSet<Part>>,
     /// The number of initial members.
     pub voters: Option<u64>,

@@ -8,8 +8,8 @@ use quorra_core::random::Random;
 pub const SHORT: Duration = Duration::from_millis(5);
 const LONG: Duration = Duration::from_secs(3);
 
-/// A seeded source of choices. Each concern of a world forks its own, so that one more draw in one
-/// place does not change everything else.
+/// A seeded source of random choices. Each component of a simulation forks its own, so that an extra draw in
+/// one component does not change the choices of the others.
 #[derive(Clone, Debug)]
 pub struct Chance(Random);
 
@@ -20,7 +20,7 @@ impl Chance {
         Self(Random::new(seed))
     }
 
-    /// An independent source for one concern.
+    /// Derives an independent source for another component.
     #[must_use]
     pub fn fork(&mut self) -> Self {
         Self::new(self.0.bits())

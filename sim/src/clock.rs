@@ -1,4 +1,6 @@
 //! A member's own clocks: they run at their own speed, and the wall clock jumps.
+//!
+//! "True time" is the simulator's own clock, which no member can read.
 
 use std::collections::BTreeMap;
 
@@ -121,7 +123,8 @@ impl Clock {
 pub(crate) struct Skew {
     low: i64,
     high: i64,
-    /// The times at which a leader fell back to its wall clock, because no member knew the cluster's time.
+    /// The times at which a leader fell back to its wall clock, because no member knew the cluster time (the
+    /// shared clock by which v2 keys expire).
     forgotten: Vec<u64>,
 }
 

@@ -180,7 +180,7 @@ impl fmt::Display for Item {
 pub struct Coverage {
     runs: BTreeMap<Item, u64>,
     met: BTreeMap<(Activity, Hazard), u64>,
-    /// The steps and refusals of the start procedure.
+    /// The counts for each step that a starting member can take, and each reason for refusing to start.
     starts: BTreeMap<String, u64>,
     /// In how many runs a successful request set two fields together, by message name and field names.
     options: BTreeMap<[&'static str; 3], u64>,
@@ -316,7 +316,8 @@ impl Coverage {
         (lines, gaps)
     }
 
-    /// Returns how many steps and refusals no start has reached.
+    /// Lists the steps of a member's startup and its reasons for refusing to start. Returns how many of them
+    /// no run has reached.
     fn list_starts(&self, lines: &mut Vec<String>) -> usize {
         let steps = Step::ALL.iter().map(|it| ("start steps", format!("{it:?}")));
         let refusals = Refusal::<()>::KINDS.iter().map(|it| ("start refusals", it.to_string()));
@@ -404,7 +405,8 @@ fn accepted() -> impl Iterator<Item = [&'static str; 3]> {
 
 fn reason(world: World, item: Item) -> Option<&'static str> {
     let (world, item) = (world.name(), item.to_string());
-    // A gap that is accepted for the whole fleet is also accepted for its host workload.
+    // The host workload is one of the workloads that run on the fleet, so the fleet's accepted gaps apply to
+    // it too.
     let applies = |known| known == world || (known, world) == ("fleet", "host");
     accepted().find(|[known, name, _]| applies(*known) && *name == item).map(|[.., reason]| reason)
 }

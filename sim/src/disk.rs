@@ -161,7 +161,8 @@ pub struct Disk {
     pub(crate) moved_aside: Option<Box<Self>>,
     /// A fault, and the number of further writes after which it strikes.
     pub(crate) planned_fault: Option<(usize, WriteFault)>,
-    /// The planned fault has cut the power. Nothing is written until the machine has crashed.
+    /// Whether `planned_fault` has cut the power. Nothing more is written until the simulator has processed
+    /// that crash.
     pub(crate) has_lost_power: bool,
     log: Queue,
     bulk: Queue,

@@ -1,4 +1,5 @@
-//! The one list of what workloads leave out. Every other fault and common check applies to all of them.
+//! Lists the faults and common checks that each simulator workload leaves out. Whatever is not listed here
+//! applies to every workload.
 
 use std::time::Duration;
 
@@ -105,7 +106,7 @@ pub(crate) fn skips_invariants(workload: World) -> bool {
     of(workload).any(|it| matches!(it, Excluded::Invariants))
 }
 
-/// Draws faults that strike seldom enough for a procedure of many seconds to make progress.
+/// Chooses faults at rates low enough that an operation of many seconds, such as an import, can progress.
 pub(crate) fn draw_sparse_faults(workload: World, swarm: &mut Swarm, chance: &mut Chance) {
     swarm.faults.clear();
     let share = chance.pick(&[0, 100, 100, 200, 200]);

@@ -96,7 +96,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// Those that a seed can draw.
+    /// The faults that a seed can enable directly.
     pub(crate) fn drawn() -> impl Iterator<Item = Self> {
         Self::all().filter(|fault| *fault <= Self::BadMoment)
     }
@@ -171,7 +171,7 @@ impl Part {
 const FAULTS_OF_STARTS: [Fault; 4] =
     [Fault::RolledBackDirectory, Fault::EmptiedDirectory, Fault::RecoveryCrash, Fault::RepairCrash];
 
-/// The faults that are drawn first.
+/// The faults that are drawn from the seed's main random stream.
 pub const FAULTS: [Fault; 18] = [
     Fault::Partition,
     Fault::SlowLink,
@@ -354,8 +354,8 @@ impl Swarm {
                 faults.insert(fault, aside.time(ms(150), ms(2_000)));
             }
         }
-        // No quota with old versions: at format level 1, a compaction does not free the values that were
-        // deleted at the compaction's own revision.
+        // No quota if members may run old versions: with the oldest data format (level 1), a compaction does
+        // not free the values that were deleted at the compaction's own revision.
         if aside.per_mille(200) && !faults.contains_key(&Fault::Upgrade) {
             knobs.quota_bytes = Some(aside.pick(&[70_000, 200_000]));
         }
@@ -424,7 +424,8 @@ impl Swarm {
         }
     }
 
-    /// Makes it a world of few faults that last for longer than a member waits for its cluster.
+    /// Configures a run with only a few partitions and power cuts, which last long enough for a member to
+    /// time out while it waits for its cluster.
     pub(crate) fn prolong_outages(&mut self) {
         (self.voters, self.spares, self.trouble) = (3, 0, ms(16_000));
         (self.think_max, self.outage_factor) = (ms(200), 8);

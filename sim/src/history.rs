@@ -68,8 +68,8 @@ pub struct History {
 }
 
 impl History {
-    /// A history of requests that pass through the v2 API's auth gate. The gate attaches no caller while
-    /// the member believes that v2 authentication is disabled.
+    /// A history of requests that pass through the v2 HTTP API's authentication (the "gate"). Their log
+    /// entries name no caller if the receiving member believed that v2 authentication was disabled.
     #[must_use]
     pub fn behind_gates() -> Self {
         Self { gated: true, ..Self::default() }

@@ -130,8 +130,8 @@ impl fmt::Display for StartError {
     }
 }
 
-/// Recovers a replica from a disk. Only a start that needs `bootstrap` gets it. Other starts get the
-/// default configuration or none, to check that they rely on the disk alone.
+/// Recovers a replica from a disk. `bootstrap` is passed on only if the disk needs it. Otherwise recovery
+/// gets a default bootstrap configuration or none, to check that it relies on the disk alone.
 ///
 /// # Errors
 /// When the disk does not work, or holds what no crash can leave behind.

@@ -136,8 +136,8 @@ impl MemoryWorkload {
                 Err(failure) => break failure,
             }
         };
-        // The member reserves memory for deleting its records, about twice their size for the smallest. So it
-        // may reject writes well below the limit.
+        // The member reserves the memory that deleting its records would need, which for the smallest records
+        // is about twice their size. So it may reject writes well below the limit.
         let is_full = matches!(&failure, Failure::Refused(it) if it.code == Code::ResourceExhausted)
             && self.used_bytes > LIMIT_BYTES / 4;
         Rule::Refusal.require(is_full, || {

@@ -70,7 +70,7 @@ pub enum Plant {
 }
 
 impl Plant {
-    /// Every plant, including those that need the feature `plants`.
+    /// Every bug that can be planted, including those that need the Cargo feature `plants`.
     pub fn all() -> impl Iterator<Item = Self> {
         let around = [
             Self::AckBeforeSync,

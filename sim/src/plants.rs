@@ -1,4 +1,4 @@
-//! The simulator's own test: each bug that can be planted is found by a seed.
+//! The simulator's own test: each deliberate bug that can be switched on ("planted") must be found by a seed.
 //!
 //! Any change to the members' behavior changes what a seed does, so no seed is recorded. `tests/seeds.txt`
 //! names the simulation ("world") and the number of seeds to try ("budget") for each bug, and seeds are tried

@@ -1,5 +1,5 @@
-//! Which workloads run on the fleet, the simulation of whole servers. One of them deploys the clusters, and
-//! others may join it.
+//! Chooses the workloads that run on the fleet, the simulation of whole servers. The main workload deploys
+//! the clusters, and other workloads may run on the same clusters.
 
 use crate::api_workload::ApiWorld;
 use crate::api_workload::generated::Generated;
@@ -18,8 +18,10 @@ use crate::small_disks::SmallDisks;
 use crate::story::Kind;
 use crate::trace::Trace;
 
-/// The main workloads of `--world fleet` take turns. The length is prime, because the host workload chooses
-/// its own variants by remainders of the seed, and a common factor would exclude some.
+/// With `--world fleet`, consecutive seeds cycle through these main workloads.
+///
+/// The length is prime, because the host workload also chooses its variants by remainders of the seed. With a
+/// common factor, some variants would never run.
 const ROTATION: [World; 11] = {
     use World::{Api, Host, Import, Operator, Requests};
     [Host, Operator, Api, Host, Import, Api, Host, Operator, Api, Host, Requests]

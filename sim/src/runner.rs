@@ -56,7 +56,7 @@ impl Report {
         self.story.iter().flat_map(|story| story.lines(self.ended)).collect()
     }
 
-    /// The calls that the verdict mentions, one on each line. Empty without a story.
+    /// The calls that the failure message mentions, one on each line. Empty if `story` was not recorded.
     #[must_use]
     pub fn calls_involved(&self) -> Vec<String> {
         let (Some(story), Err(violation)) = (&self.story, &self.verdict) else { return Vec::new() };

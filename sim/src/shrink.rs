@@ -85,7 +85,8 @@ impl Search<'_> {
     }
 }
 
-/// What must stay the same: the rule and, for a panic, its message without the numbers.
+/// Identifies a failure, which a smaller case must reproduce: the broken rule and, for a panic, its message
+/// without the numbers.
 fn identity(report: &Report) -> Option<String> {
     let (rule, observed) = report.verdict.as_ref().err()?.parts();
     let is_panic = rule == Some(Rule::NoPanic.sentence());

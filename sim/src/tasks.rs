@@ -33,7 +33,7 @@ pub(crate) fn advance_clock(time: u64) {
     }
 }
 
-/// The time on madsim's clock, in nanoseconds. Each poll of a task adds 50 to 100.
+/// The time on madsim's clock, in nanoseconds. Each poll of a task advances it by 50 to 100 ns.
 pub(crate) fn now() -> u64 {
     nanos(TimeHandle::current().elapsed())
 }

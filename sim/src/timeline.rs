@@ -1,9 +1,9 @@
 //! A run in the dashboard's timeline format: which member was leader when and why, and each member's
 //! events.
 //!
-//! Terms and events come from each process's [`Story`], as in production. They are copied out after every
-//! turn, so that they survive a crash, and get the world's time instead of the member's. The simulator adds
-//! the periods in which a process was down.
+//! Terms and events come from each process's [`Story`], the event log that also feeds the dashboard in
+//! production. They are copied out after every turn, so that they survive a crash, and get the simulator's
+//! time instead of the member's. The simulator adds the periods in which a process was down.
 //!
 //! Invariant: a timeline only observes. It draws no random numbers and records no step, so a seed's run and
 //! trace are the same with and without it.

@@ -47,7 +47,8 @@ pub(crate) enum Operation {
 }
 
 impl Versions {
-    /// Whether upgraded members record their running time, to finalize by themselves.
+    /// Whether upgraded members record for how long they have run the new version, so that the cluster can
+    /// finalize the upgrade automatically after `finalize_after`.
     pub(crate) fn is_counting_down(&self) -> bool {
         self.finalize_after.is_some() && self.in_use < Level::CURRENT
     }
@@ -111,8 +112,10 @@ impl Versions {
         Operation::Upgrade(seat)
     }
 
-    /// Whether the cluster must stay at its format level, because neither a request nor a deadline
-    /// finalizes the upgrade. A new cluster skips the levels at which this applies.
+    /// Whether the cluster must stay at its format level, because neither a request nor a deadline finalizes
+    /// the upgrade.
+    ///
+    /// This concerns only upgraded clusters: a new cluster skips the levels that wait for finalization.
     fn is_held(&self) -> bool {
         (Level::AUTOMATIC..Level::CURRENT).contains(&self.in_use)
             && !self.is_requested

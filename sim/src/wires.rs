@@ -150,7 +150,8 @@ pub(crate) struct Wires {
 }
 
 impl Wires {
-    /// No connections; each direction of a new one draws one of these windows.
+    /// Starts without connections. Each direction of a new connection gets a random window size from
+    /// `windows`.
     pub(crate) fn new(network: Network, windows: Vec<usize>, chance: Chance) -> Self {
         Self {
             network,

@@ -22,8 +22,8 @@ use crate::leaseholders::Leaseholders;
 pub const LARGE_BYTES: usize = 50_000;
 /// How many extra directories a deeply nested v2 path has.
 const DEEP: usize = 58;
-/// Keys in one bulk write, and how many of those a world has: enough to fill several pages of the key
-/// index and more than one block of the history.
+/// The number of keys in one bulk write. Together, a run's bulk writes fill several pages of the store's key
+/// index, and more than one memory block of its revision history.
 const BULK_KEYS: u64 = 100;
 const BULK_WRITES: u64 = 45;
 const TARGETS: [SortTarget; 4] =

@@ -1,4 +1,4 @@
-//! Seeds that every test run lives through, and that a seed fixes its world.
+//! Runs a fixed set of simulator seeds, and checks that the same seed always gives the same run.
 
 use quorra_sim::options::{Options, Plant, World};
 use quorra_sim::plants::Search;
@@ -73,7 +73,8 @@ fn a_seed_fixes_its_world() {
     }
 }
 
-/// The kinds of events in a seed's timeline, which must agree with the trace of a run without one.
+/// Returns the kinds of events in a seed's timeline. Also checks that recording a timeline does not change
+/// the run, and that the timeline shows the same leaders as the trace.
 fn kinds_in_timeline(world: World, seed: u64) -> Vec<String> {
     let plain = runner::run_seed(seed, &Options { trace: true, ..options(world, None) });
     let wanted = Options { timeline: Some("unwritten".into()), ..options(world, None) };
@@ -115,7 +116,8 @@ fn a_timeline_has_the_leaders_of_the_trace_and_changes_nothing() {
     }
 }
 
-/// Those in the members' code take another build: `cargo plants --all`.
+/// Covers the deliberate bugs in the simulated environment, such as disks and clocks. Those in the members'
+/// own code need a separate build: `cargo plants --all`.
 #[test]
 fn bugs_planted_around_the_members_are_found() {
     for search in Search::all().filter(|search| !matches!(search.plant, Plant::Code(_))) {

@@ -1,5 +1,5 @@
-//! Checks that retention frees space in a backup target at its quota, even if the oldest file cannot be
-//! deleted.
+//! Checks that the retention policy, which deletes old backups, frees space in a backup target that has
+//! reached its quota, even if the oldest file cannot be deleted.
 
 use quorra_core::backup::{Goal, Piece};
 use quorra_core::replica::Request;

@@ -1,4 +1,5 @@
-//! A backup task on its way to a target, and the member that has sent it.
+//! A backup operation ("task") in flight to the storage that holds the backups (the "target"), and the member
+//! that has sent it.
 
 use quorra_core::raft::Term;
 use quorra_core::replica::JobId;

@@ -29,7 +29,7 @@ struct Seen {
 struct Queue {
     audit: Audit,
     offers: u64,
-    /// The records dropped since the queue last accepted an offer.
+    /// How many records were dropped since the queue last had room.
     dropped: u64,
 }
 

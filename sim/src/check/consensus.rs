@@ -38,7 +38,7 @@ pub struct Consensus {
     applied: BTreeMap<Index, Entry>,
     /// The term in which each entry was first applied: it was committed by then.
     known_in: BTreeMap<Index, Term>,
-    /// When each entry was first seen applied, by true time.
+    /// When each entry was first seen applied, on the simulator's clock.
     applied_at: BTreeMap<Index, u64>,
     hashes: BTreeMap<Index, u64>,
     members: BTreeMap<MemberId, Seen>,
@@ -330,7 +330,7 @@ impl Consensus {
         &self.applied
     }
 
-    /// When each entry was first seen applied, by true time in nanoseconds.
+    /// When each entry was first seen applied, in nanoseconds on the simulator's clock.
     #[must_use]
     pub fn applied_at(&self) -> &BTreeMap<Index, u64> {
         &self.applied_at

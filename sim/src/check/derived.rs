@@ -14,7 +14,7 @@ use super::models::decode;
 use super::{Rule, Verdict, Violation};
 use crate::world::World;
 
-/// Raft's configuration is a copy of the membership.
+/// Checks that Raft's voters and learners match the member list from which they are derived.
 pub(crate) fn check_configuration(replica: &Replica) -> Verdict {
     let (used, listed) = (replica.raft().configuration(), replica.state().configuration());
     Rule::Configuration.require(*used == listed, || {

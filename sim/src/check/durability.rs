@@ -25,8 +25,10 @@ struct Synced {
     /// The terms of the entries after `floor`.
     terms: Vec<Term>,
     commit_index: Index,
-    /// Another WAL record is needed to prove that all data was synced: the newest one has entries or a new
-    /// hard state, or was written before its predecessor was synced.
+    /// Whether another WAL record is needed before recovery can tell that all data was synced.
+    ///
+    /// That is so if the newest record has entries or a new hard state, or was written before its predecessor
+    /// was synced.
     is_open: bool,
     /// Submitted, and not synced yet.
     pending: VecDeque<(Ticket, Record)>,

@@ -4,6 +4,8 @@
 //! election timeout plus the remaining time of its last checkpoint, or plus its TTL if it has no checkpoint.
 //! Unless the lease is renewed at that member, this determines its expiry and its later checkpoints exactly.
 //! Leases whose remaining times the previous leader has sent are left to the `leases` checker.
+//!
+//! A checkpoint here is a log entry that records the remaining time of leases.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

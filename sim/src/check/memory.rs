@@ -31,9 +31,9 @@ pub struct Healed {
 
 /// The most bytes that a member may hold after applying `ledger`, the committed log.
 ///
-/// The limit covers the state, the tail of the log, and the v2 event history with two values per event.
-/// Recovered entries keep the buffers alive that they were read into at startup, which are at most `found`
-/// bytes. The connections to the `peers` keep the buffer capacity that entries once needed.
+/// The limit covers the state, the tail of the log, and the v2 event history with two values per event. It
+/// also allows `found` bytes for the files read at startup, because recovered entries still point into those
+/// buffers. The buffers for each of the `peers` may keep the capacity that entries once needed.
 #[must_use]
 pub fn bound(
     replica: &Replica,

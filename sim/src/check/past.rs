@@ -15,8 +15,8 @@ pub struct Compaction {
     pub applied: u64,
 }
 
-/// Checks each response against the compactions that its member must have applied, and those that it may
-/// have. The returned data is checked by `replay`.
+/// Checks that a read is rejected if its member must already have compacted that revision, and served if the
+/// member cannot have compacted it yet. The returned data is checked by `replay`.
 ///
 /// # Errors
 ///

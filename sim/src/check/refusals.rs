@@ -1,5 +1,5 @@
-//! Checks that every error has a matching cause. The cause must have affected a member that the request
-//! depends on, during the request or shortly before.
+//! Checks that every error returned to a client has a matching cause, such as an injected fault. The cause
+//! must have affected a member that the request depends on, during the request or shortly before.
 
 use quorra_core::plant::Bug;
 use quorra_core::replica::{Failure, Read, Request};
@@ -30,7 +30,8 @@ const NO_SPACE: Need<'_> = refusal(&[
     (Listed, &[Cause::Quota, Cause::FullDisk, Cause::NoSpaceAlarm, Cause::AlarmRequest]),
     (Any, &[Cause::MemoryLimit]),
 ]);
-/// The delay allows for a partitioned member, which does not learn that a peer is below its limit again.
+/// The causes that can explain a rejection at the memory limit. The error may outlast its cause by `delay`,
+/// because a partitioned member does not learn that a peer is below its limit again.
 pub(crate) const MEMORY_LIMIT: Need<'_> =
     Need { delay: 10 * crate::fleet::SECOND, ..refusal(&[(Any, &[Cause::MemoryLimit])]) };
 const CORRUPT: Need<'_> =

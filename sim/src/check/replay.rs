@@ -164,7 +164,8 @@ impl<'a> Claims<'a> {
         self.denied.retain(|operation| state.readings(operation).is_none_or(is_permitted));
     }
 
-    /// Each node that expires is a change of its own, which readers may see one by one.
+    /// Applies and checks the expiry of v2 nodes. Each expired node gets its own v2 index, so a read may see
+    /// the state between two of them.
     fn judge_expiry(&mut self, state: &mut Models, at: Index, times: Times<'_>) -> Verdict {
         while let Some(event) = state.v2.expire(state.clock) {
             self.lifetimes.ended(times, at, &event)?;
@@ -240,7 +241,7 @@ fn shown_v3(answer: &v3::Answer) -> v3::Answer {
         v3::Answer::Txn { answers, .. } => {
             for answer in answers {
                 *answer = shown_v3(answer);
-                // A nested transaction has an empty header (etcd).
+                // As in etcd, the response to a nested transaction has an empty header.
                 if let v3::Answer::Txn { revision, .. } = answer {
                     *revision = 0;
                 }

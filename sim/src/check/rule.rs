@@ -1,4 +1,4 @@
-//! The rules that a verdict can name, each as one sentence.
+//! The invariants ("rules") that the simulator checks, each with the sentence that a failure report prints.
 //!
 //! A [`Violation`] of a rule has two lines: that sentence, and what was observed. The second line
 //! names members as `m1` and calls as `call 57`, like the trace. It starts with `At 1.234567 s: ` if
@@ -254,7 +254,7 @@ impl Rule {
         }
     }
 
-    /// The rule is broken, as `observed` describes.
+    /// Creates a violation of this rule. `observed` describes what happened.
     #[must_use]
     pub fn broken(self, observed: &str) -> Violation {
         Violation(format!("{}\n{observed}", self.sentence()))
@@ -302,7 +302,7 @@ impl Rule {
         });
     }
 
-    /// Takes what this thread has counted.
+    /// Returns how often this thread has checked and waived each rule, and resets those counts.
     pub(crate) fn take_tallies() -> impl Iterator<Item = Tally> {
         TALLIES.take().into_iter().flatten()
     }

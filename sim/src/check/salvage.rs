@@ -32,7 +32,7 @@ pub(crate) fn after_start(seat: usize, disk: &Disk, before: Index, ledger: &Ledg
     })
 }
 
-/// A salvage of an intact disk has all entries that a start recovers from it.
+/// Checks that salvaging an undamaged disk yields as many entries as a normal start recovers from it.
 pub(crate) fn check_complete(seat: usize, disk: &Disk, recovered: &Replica) -> Verdict {
     let (applied, last) = (recovered.status().applied_index.0, recovered.raft().last().index.0);
     let salvaged =

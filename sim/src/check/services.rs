@@ -74,7 +74,7 @@ struct State {
 /// When no state explains a response.
 pub(crate) fn check(ledger: &[&Entry], observations: &[Observation]) -> Verdict {
     let begin = |seen| Pending { seen, callers: Vec::new(), difference: None, stale_at: None };
-    // Of two equal writes, the one that ended first gets the first entry.
+    // If two calls make the same write, the call that ended first is matched with the earlier log entry.
     let mut pending: Vec<Pending<'_>> = observations.iter().map(begin).collect();
     pending.sort_by_key(|it| it.seen.last);
     let mut state = State::new();
@@ -206,7 +206,8 @@ impl State {
         self.explains_now(pending)
     }
 
-    /// Whether this state explains the response as that of a call that wrote no matching log entry.
+    /// Whether this state alone explains the response, without matching the call to a log entry of its own,
+    /// as for a read or for a request that was rejected before it was proposed.
     fn explains_now(&self, pending: &mut Pending<'_>) -> bool {
         let seen = pending.seen;
         let Models { v3_auth, v3, v2, .. } = &self.models;
@@ -342,7 +343,7 @@ fn is_own((command, outcome): &(Command, V3Outcome), pending: &Pending<'_>) -> b
     is_asked && is_told && pending.callers.contains(&Caller::decode(&command.user))
 }
 
-/// A transaction within a transaction has an empty header (etcd).
+/// The response as a client receives it. As in etcd, a nested transaction has an empty header.
 fn as_told(answer: &Answer) -> Answer {
     let mut told = answer.clone();
     if let Answer::Txn { answers, .. } = &mut told {

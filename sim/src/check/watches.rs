@@ -16,7 +16,7 @@ pub(crate) struct Watch {
     pub(crate) call: usize,
     pub(crate) interval: Interval,
     pub(crate) filter: Filter,
-    /// It asks for the previous value with each event.
+    /// Whether the watch requests the previous value with each event (`prev_kv`).
     pub(crate) wants_previous: bool,
     /// The requested start revision. Zero starts after the current revision.
     pub(crate) start: i64,
@@ -65,7 +65,7 @@ impl Describe for Watch {
 }
 
 impl Response {
-    /// The newest revision that it covers.
+    /// The revision up to which this response implies that all events were delivered.
     fn last(&self) -> i64 {
         match self {
             Self::Events(events) => events.last().map_or(0, |(it, _)| it.record.mod_revision()),

@@ -1,4 +1,5 @@
-//! Backs up one cluster under all faults of the core world, and checks what the target holds.
+//! Runs a continuous backup in the core world (the simulation of bare replicas) while faults are injected,
+//! and checks the files in the backup storage (the "target").
 //!
 //! A *piece* is a backup file: a full backup or a run of log entries. A *series* is a chain of pieces without
 //! gaps.
@@ -33,7 +34,7 @@ pub(super) struct Backups {
     safeguards: Safeguards,
     chance: Chance,
     target: Target,
-    /// When a leader may next propose a cluster key.
+    /// When a leader may next propose a cluster key (the members' shared secret).
     key_due: u64,
 }
 

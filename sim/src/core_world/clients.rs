@@ -27,7 +27,7 @@ impl CoreWorld {
     pub(super) fn rest(&mut self, client: usize) {
         let think = self.chance.between(0, nanos(self.swarm.think_max));
         let paced = (self.history.operations().len() as u64).saturating_sub(BURST);
-        // Whole bursts become due at once, so that calls still overlap.
+        // The rate limit releases `BURST` calls at a time. Evenly spaced calls would rarely overlap.
         let due = paced.next_multiple_of(BURST) * CALL_INTERVAL;
         self.queue.push(self.now.max(due) + think, Event::Client(client));
     }

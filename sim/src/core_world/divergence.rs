@@ -102,7 +102,8 @@ impl CoreWorld {
         salvage::check_outvoted(seat, &self.members[seat].disk, index, self.consensus.ledger())
     }
 
-    /// At the limit of set-aside states, the member waits until the operator deletes one.
+    /// A member keeps only a limited number of set-aside states. At that limit its repair waits, so this
+    /// deletes a state, as an operator would.
     fn make_room_for_state(&mut self, seat: usize, index: Index) -> Verdict {
         let member = &mut self.members[seat];
         let count = member.disk.all_set_aside_numbers().len();

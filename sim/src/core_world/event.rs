@@ -1,4 +1,4 @@
-//! The events of the core world.
+//! The events of the core world, the simulation of bare replicas that exchange messages.
 
 use quorra_core::disk::DiskRead;
 use quorra_core::identity::MemberId;

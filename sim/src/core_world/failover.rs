@@ -57,8 +57,8 @@ impl CoreWorld {
                 Outcome::Refused(Timeout | TimeoutLeaderLost | TimeoutDisconnected)
             )
         };
-        // A timeout is excused if a snapshot hides whether the write was applied, or if the term has not
-        // changed.
+        // A timeout is excused if the follower has installed a snapshot, which does not reveal whether it
+        // includes the write. It is also excused if the term has not changed, so that no failover took place.
         let lacks_proof =
             self.shared.installations(follower) != installations || term(self) == term_before;
         Rule::Failover.require_unless(lacks_proof, !writes.iter().any(has_timed_out), || {

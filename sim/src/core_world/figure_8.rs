@@ -1,4 +1,5 @@
-//! Stages Figure 8 of the Raft paper, which random faults produce too rarely.
+//! Stages Figure 8 of the Raft paper, which random faults produce too rarely. The script (the "scene") has
+//! these phases ("acts"):
 //!
 //! `Stake`: the leader is partitioned into a group one member short of a quorum. It appends an entry, the
 //! "stake", that only this old group receives.

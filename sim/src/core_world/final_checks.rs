@@ -31,8 +31,8 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 /// The number of writes with which `grow` pushes the log past the checkpoint threshold.
 const WRITES_TO_GROW: usize = 14;
-/// In `shrink`, a leader's removal is lost if it reaches only a member that never wins an election. After
-/// this many losses in a row, the next attempt runs without cut links.
+/// In `shrink`, the entry that removes the leader is lost if it reaches only a member that never wins an
+/// election. After this many such losses in a row, the next attempt runs without cut links.
 const LOST_REMOVALS_MAX: usize = 3;
 
 impl CoreWorld {
@@ -111,7 +111,7 @@ impl CoreWorld {
         self.settle("the disks are fast again").under(Rule::Recovers)
     }
 
-    /// In some worlds, the settled cluster is left alone for a while.
+    /// In some runs, sends no requests for a while, and checks that the recovered cluster becomes idle.
     fn stay_idle(&mut self) -> Verdict {
         if !self.chance.per_mille(300) {
             return Ok(());

@@ -37,7 +37,7 @@ impl CoreWorld {
         })
     }
 
-    /// What the operator has to do about a full store or an alarm.
+    /// The operator's next request to free space or disarm an alarm, and the member to send it to.
     pub(super) fn next_remedy(&self) -> Option<(usize, Request)> {
         let leader = self.leader()?;
         let step =

@@ -33,7 +33,7 @@ pub(crate) struct Process {
     /// When its next turn is due.
     pub(crate) turn: Option<u64>,
     pub(crate) handicap: Handicap,
-    /// It is at its memory limit.
+    /// Whether the process is at its memory limit.
     pub(crate) is_short: bool,
     /// How long a turn takes while a large write is applied over several turns, in nanoseconds.
     pub(crate) busy_turn: u64,
@@ -53,7 +53,7 @@ pub(crate) struct Member {
     pub(crate) standing: Standing,
     pub(crate) disk: Disk,
     pub(crate) clock: Clock,
-    /// Counts its starts.
+    /// How often a process has been started on this machine.
     pub(crate) incarnation: u64,
     pub(crate) process: Option<Process>,
     /// The newest log write, if it holds nothing but a vote.
@@ -91,7 +91,8 @@ impl Member {
     }
 }
 
-/// The request that a host submits to a leader that [lacks a cluster key](Replica::lacks_key).
+/// The request that gives a cluster its shared secret. In production, the server submits it to a leader that
+/// [lacks a cluster key](Replica::lacks_key).
 pub(crate) fn propose_key(replica: &Replica, chance: &mut Chance) -> Request {
     let random = PeerKey::of_text(&chance.bits().to_le_bytes());
     Request::Write(Body::ClusterKey(replica.first_key(random)))

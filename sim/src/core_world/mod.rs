@@ -119,7 +119,8 @@ pub struct CoreWorld {
     doomed: BTreeSet<RequestId>,
     shared: Shared,
     disturbances: Disturbances,
-    /// The processes of the recovered cluster. Their memory is measured once nothing else shares it.
+    /// The members' processes at the end of the run. The leak check measures their memory after the rest of
+    /// the simulation, which shares buffers with them, has been dropped.
     pub healed: Vec<Healed>,
     /// The record of the run.
     pub trace: Trace,

@@ -14,7 +14,7 @@ use crate::faults::Fault;
 use crate::options::Plant;
 use crate::world::{Handicap, nemesis, processes};
 
-/// The sender, if the input is a peer's report that carries the cluster time.
+/// The sender, if the input is a peer's report that carries the cluster time (the shared clock for v2 TTLs).
 fn tells_time(input: &Input) -> Option<MemberId> {
     match input {
         Input::Peer(from, Message::Report(report)) => report.time.map(|_| *from),
@@ -156,7 +156,8 @@ impl CoreWorld {
         process.steps.end_turn(&process.replica)?;
         process.leases.after_turn(seat, &process.replica, now.monotonic)?;
         if !self.troubled {
-            // A leadership transfer holds proposals back for an election timeout.
+            // Allow leases to expire this late, because a leadership transfer can block the proposal of an
+            // expiry for an election timeout.
             let patience = self.swarm.knobs.election_timeout * 2;
             process.leases.check_overdue(seat, &process.replica, patience)?;
         }

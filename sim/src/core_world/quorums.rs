@@ -41,7 +41,8 @@ impl CoreWorld {
         })
     }
 
-    /// With `--strict-reconfig-check`, a voter is removed while a minority is down.
+    /// Requests a voter's removal while a minority is down. `--strict-reconfig-check` must refuse it if the
+    /// running voters would not be a quorum afterwards.
     pub(super) fn remove_strictly(&mut self) -> Verdict {
         let Some((_, asked)) = self.cast("a voter is removed with the strict check") else {
             return Ok(());
@@ -69,7 +70,8 @@ impl CoreWorld {
         let (size, outcome) = (voters.len() - 1, self.outcome(removal));
         let is_expected = match outcome {
             Outcome::Refused(Failure::Membership(MembershipError::Unhealthy)) => left <= size / 2,
-            // Other errors are allowed, for example because the publication of a member's name was lost.
+            // Other errors are allowed. For example, if a `Publish` request above was lost, its member has no
+            // name and counts as not started.
             Outcome::Refused(_) => true,
             _ => left > size / 2,
         };

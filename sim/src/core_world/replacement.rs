@@ -13,7 +13,7 @@ use crate::check::{Verdict, Violation};
 use crate::disk::Crash;
 use crate::world::World;
 
-/// No step takes longer than so many election timeouts. Otherwise the scene ends early.
+/// How many election timeouts each step of the script may take. After that, the script stops waiting for it.
 const PATIENCE: u32 = 8;
 
 impl CoreWorld {
@@ -67,7 +67,8 @@ impl CoreWorld {
             return Ok(());
         }
 
-        // The usurper gets the older entry, and restarts before it gets a newer one.
+        // The old leader's entry replaces the usurper's own, which has a higher term. The usurper restarts
+        // before it receives any later entry.
         self.network.heal();
         self.reaches(|world| world.last_of(usurper) != replaced)?;
         self.network.isolate(usurper, None, seats);

@@ -1,7 +1,7 @@
 //! Scenes: scripted fault sequences that random faults rarely produce. They run after the fault phase.
 //!
-//! Each scene begins and ends with a settled cluster. It uses ordinary faults and client requests, and the
-//! usual checkers apply.
+//! Each scene begins and ends with a settled cluster, in which all members follow one leader and have caught
+//! up. A scene uses ordinary faults and client requests, and the usual checkers apply.
 
 use quorra_core::format::Level;
 use quorra_core::replica::{Effect, Effects, Input, PlacementPolicy, Read, Replica, Request};
@@ -24,7 +24,8 @@ const REPORTED: u64 = 2_000_000_000;
 /// The time allowed for a request without faults, in nanoseconds: four messages of 5 ms, a few syncs of 2 ms
 /// and some event-loop iterations.
 const PROMPT: u64 = 35_000_000;
-/// After this many nanoseconds without writes, the WAL's high-water mark on disk covers the newest record.
+/// After this many nanoseconds without writes, a member has recorded on disk that its newest WAL record is
+/// durable. That recorded position is the WAL's "high-water mark".
 pub(super) const MARKED: u64 = 1_400_000_000;
 
 impl CoreWorld {
@@ -70,7 +71,8 @@ impl CoreWorld {
         self.come_to_rest("a member was asked")
     }
 
-    /// The members of an older version are upgraded one by one, and the upgrade is finalized at its deadline.
+    /// Upgrades the members of an older version one by one. The cluster must then finalize the upgrade by
+    /// itself, once `--upgrade-finalize-after` has passed.
     pub(super) fn complete_upgrade(&mut self) -> Verdict {
         if !self.versions.is_counting_down() || self.is_impaired() {
             return Ok(());
@@ -110,7 +112,8 @@ impl CoreWorld {
         self.come_to_rest("the leader has restarted")
     }
 
-    /// One follower stops hearing the leader. Its log is current, but the others refuse it their votes.
+    /// Cuts the link from the leader to one follower. Although the follower's log is up to date, the other
+    /// members must not vote for it, because they still hear the leader.
     pub(super) fn keep_leader(&mut self) -> Verdict {
         let Some((leader, follower)) = self.cast("one follower does not hear the leader") else {
             return Ok(());
@@ -144,9 +147,9 @@ impl CoreWorld {
     /// A minimal quorum commits a write, and then one of its followers loses it.
     ///
     /// That follower is partitioned with the voters that never received the write, and this group must not
-    /// elect a leader. Either the follower's directory is rolled back, and its peers remember what it had
-    /// acknowledged. Or it begins a self-repair, which must prevent an election even if those peers restart
-    /// and forget.
+    /// elect a leader. There are two variants. In one, the follower's directory is rolled back, and safety
+    /// relies on its peers remembering what it had acknowledged. In the other, the follower discards damaged
+    /// files to repair itself, which must prevent an election even if those peers restart and forget.
     pub(super) fn outvote(&mut self) -> Verdict {
         let Some((leader, loser)) = self.cast("a member of a bare quorum loses a write") else {
             return Ok(());
@@ -193,7 +196,7 @@ impl CoreWorld {
         self.come_to_rest("a directory was put back")
     }
 
-    /// A bit flips in an older file of a stopped follower. It must start, and repair itself.
+    /// Flips a bit in an older file of a stopped follower. The follower must still start, and repair itself.
     pub(super) fn repair(&mut self) -> Verdict {
         let Some((_, seat)) = self.cast("a bit flips on a follower's disk") else { return Ok(()) };
         // Wait until the high-water mark covers the newest WAL record, so that recovery can trust the vote.
@@ -222,7 +225,7 @@ impl CoreWorld {
         self.come_to_rest("a bit has flipped")
     }
 
-    /// The v3 store is compacted up to its newest revision, which the next start must still show.
+    /// Compacts the v3 store at its newest revision. Members must still report that revision after a restart.
     pub(super) fn compact_all(&mut self) -> Verdict {
         let Some(leader) = self.leader().filter(|_| self.chance.per_mille(200)) else {
             return Ok(());

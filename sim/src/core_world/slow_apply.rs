@@ -80,7 +80,7 @@ impl CoreWorld {
         })
     }
 
-    /// None if the renewal got no answer.
+    /// Whether the keep-alive with this operation number renewed its lease. `None` if it got no response.
     fn is_renewed(&self, renewal: usize) -> Option<bool> {
         let Outcome::Answered(_, response) = self.outcome(renewal) else { return None };
         Some(matches!(**response, Response::Lease(Some(_))))

@@ -9,7 +9,8 @@ use crate::options::World;
 
 const JUDGED_MIN: u64 = 100;
 
-/// The rules of the core world, which includes the backup world. All others belong to the fleet.
+/// The rules that the core world must check, counting the backup simulation that runs along with it. All
+/// other rules belong to the fleet.
 const OF_CORE: &[Rule] = &[
     Rule::OneVote,
     Rule::SetAside,

@@ -1,4 +1,5 @@
-//! The disk as the start procedure sees it, including the small record files that control startup.
+//! The simulated disk as the production startup code (the "procedure") sees it. That includes the "record
+//! files": small files, such as `layout`, that control startup.
 
 use std::cell::RefCell;
 use std::mem;

@@ -294,7 +294,8 @@ mod tests {
         }
     }
 
-    /// What Linux has done since 4.13, and what made PostgreSQL stop at the first failed sync.
+    /// A sync after a failed sync succeeds without writing the lost data. Linux has behaved so since 4.13,
+    /// which is why PostgreSQL stops at the first failed sync.
     #[test]
     fn a_failed_sync_leaves_pages_that_are_read_and_never_written() {
         let lost = (0..100).filter(|seed| {

@@ -83,7 +83,7 @@ impl Disk {
         self.has_failed |= matches!(fault, Fault::FullDisk | Fault::FailedReads);
     }
 
-    /// Whether it has ever been full or unreadable, or has failed a sync.
+    /// Whether the disk has ever been full or unreadable, or has failed a sync.
     pub(crate) fn has_failed(&self) -> bool {
         self.has_failed
     }
@@ -153,7 +153,7 @@ impl Disk {
         self.is_repairing || self.is_rotten()
     }
 
-    /// Whether a file that it holds now is damaged, or its log is missing.
+    /// Whether one of the disk's current files is damaged, or the WAL is missing.
     pub(crate) fn is_rotten(&self) -> bool {
         let mut images = self.files.values().filter_map(|slot| slot.published.as_ref());
         self.lacks_log || images.any(Image::is_rotten)

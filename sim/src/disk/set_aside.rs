@@ -27,8 +27,8 @@ pub(super) struct SetAside {
 }
 
 impl SetAside {
-    /// Deletes the set-aside state that `file` names, if any. A member does that with a precautionary copy
-    /// that it made before its last restart.
+    /// Deletes the set-aside state that `file` names, if any. A member requests this for a state from before
+    /// its last restart that it had saved only as a precaution, without evidence of divergence.
     pub(super) fn remove(&mut self, file: File) {
         if let File::Outvoted(number) = file {
             self.states.remove(&number);
@@ -52,8 +52,8 @@ impl Disk {
         self.files.get(&file).is_some_and(|slot| slot.published.is_some())
     }
 
-    /// Turns `partial` into a numbered state once `File::Mark` (the WAL's high-water mark) has been moved
-    /// too.
+    /// Turns `partial` into a numbered state if the move is complete. It counts as complete once
+    /// `File::Mark`, which records how far the WAL is durable, is no longer among the member's own files.
     pub(super) fn close_set_aside(&mut self) {
         if !self.has(File::Mark) {
             self.set_aside.close();

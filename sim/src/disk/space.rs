@@ -14,8 +14,9 @@ pub(crate) struct Space {
     pub(crate) size: u64,
     /// The free space that the member must keep.
     ///
-    /// The server's constant suits production's WAL segments, and would hide every mistake with the
-    /// simulator's small ones, so the disk scales it down to this amount.
+    /// The server's own reserve is sized for production's WAL segments. With the simulator's small segments,
+    /// so much spare room would hide any error in the member's space accounting. The disk therefore scales
+    /// the reserve down to this amount.
     pub(crate) reserve: u64,
     /// Applies while [`Condition::full`](super::Condition::full) is set.
     pub(crate) shortage: Shortage,

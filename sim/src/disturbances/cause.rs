@@ -21,11 +21,11 @@ macro_rules! causes {
 }
 
 causes! {
-    /// Its cluster is new. That ends a second after the first election.
+    /// Its cluster has just been bootstrapped. This cause ends a second after the first election.
     Start,
     /// Its process does not run, or is shutting down.
     Down,
-    /// Its process is paused, or takes slow turns.
+    /// Its process is paused, or its event-loop iterations are slow.
     Pause,
     /// One of its links is cut or delayed, or a connection is reset or refused.
     Link,
@@ -59,11 +59,12 @@ causes! {
     Learner,
     /// After a forced start, restore, copy or second bootstrap, the machines do not form one cluster.
     Fork,
-    /// It was restored from a snapshot, and does not have the new cluster's history ID yet.
+    /// It was restored from a snapshot, and has not yet learned the history ID, which distinguishes the
+    /// restored cluster from the original.
     Restored,
     /// It runs an earlier version.
     OldVersion,
-    /// Its cluster has not raised the format level yet.
+    /// Its cluster still uses an older version ("level") of the data formats.
     OldFormat,
     /// Its wall clock is not the true time.
     WrongClock,
@@ -72,7 +73,7 @@ causes! {
     MemoryLimit,
     /// One more request could exceed its storage quota.
     Quota,
-    /// It has uncommitted entries, and a small limit for them.
+    /// It has uncommitted entries, and the size limit above which it rejects proposals is small.
     Backlog,
     /// A client asks it to raise or disarm an alarm.
     AlarmRequest,

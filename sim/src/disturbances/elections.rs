@@ -21,9 +21,10 @@ const CAMPAIGN: Need<'_> = Need {
     delay: 0,
 };
 
-/// A leader transfers leadership to a voter that reaches more members.
+/// The disturbances that explain an automatic leadership transfer to a voter that reaches more members.
 const PLACEMENT: Need<'_> = Need { causes: &[(Scope::Listed, DELAYS)], ..CAMPAIGN };
-/// A leader also transfers leadership to a voter that seems to have much lower latency to the members.
+/// The disturbances that explain an automatic leadership transfer to a voter that seems to have much lower
+/// latency to the members.
 const DISTANCE: Need<'_> =
     Need { causes: &[(Scope::Own, &[Cause::Drift, Cause::Latency])], ..CAMPAIGN };
 
@@ -34,10 +35,10 @@ pub(super) struct Elections {
     /// The newest leader. It may have failed since.
     pub(super) leader: Option<usize>,
     pub(super) is_open: bool,
-    /// When the open election began, and at which candidate.
+    /// When the election in progress began, and at which candidate.
     began: (u64, usize),
     found: Found,
-    /// The open election's first term, if a disturbance listed in [`PLACEMENT`] applied when it began.
+    /// The first term of the election in progress, if a disturbance in [`PLACEMENT`] applied when it began.
     placement_term: Option<Term>,
 }
 
@@ -70,7 +71,8 @@ pub(super) fn observe(world: &mut impl World, seat: usize, view: View) -> Verdic
     let known = world.stage().disturbances.elections.entry(history).or_default();
     let old = known.leader.replace(seat).unwrap_or(seat);
     known.is_open = false;
-    // If a transfer fails, the winner of a later term does not know its reason.
+    // If a leadership transfer fails, the winner of a later term does not know that a transfer started the
+    // election. So its `reason` is ignored.
     let is_placement = known.placement_term.is_some_and(|first| {
         first < view.term || matches!(reason, LeaderReason::Reach | LeaderReason::Distance)
     });

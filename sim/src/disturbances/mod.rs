@@ -26,7 +26,8 @@ pub(crate) enum Scope {
     Own,
     /// The member, a recent leader, or enough voters that the rest have no quorum.
     Service,
-    /// The member, one in its member list, or its leader, which may be removed and still handing over.
+    /// The member itself, any member in its member list, or its leader. The leader may be missing from the
+    /// list if it was removed and is still transferring leadership.
     Listed,
     /// Any machine, also one of another cluster.
     Any,
@@ -54,7 +55,7 @@ struct Span {
 struct Record {
     /// Symptoms are judged when they occur, so only the newest span of each cause matters.
     spans: BTreeMap<Cause, Span>,
-    /// The causes that last until an actor ends them.
+    /// The causes that stay active until the simulated client or operator that began them ends them.
     lasting: Causes,
     led_until: Option<u64>,
     progress: survey::Progress,

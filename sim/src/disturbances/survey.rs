@@ -146,8 +146,10 @@ impl Disturbances {
     }
 }
 
-/// Records the causes that can come and go between two surveys, and judges a new election.
-/// `is_furthest` says that no member has applied more.
+/// Runs after each event-loop iteration of a member.
+///
+/// Records causes that are too brief for a survey to see, and checks that a new election has a cause.
+/// `is_furthest` is true if no member has applied more.
 pub(crate) fn after_turn(
     world: &mut impl World,
     seat: usize,

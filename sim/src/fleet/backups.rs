@@ -26,7 +26,7 @@ pub(super) struct Backups {
     policy: Policy,
     safeguards: Safeguards,
     targets: BTreeMap<usize, Target>,
-    /// The key file of all members.
+    /// The backup encryption keys, which all members have in their key file.
     keys: Vec<Key>,
     /// Whether targets sometimes fill up or refuse deletions while faults strike.
     are_tight: bool,

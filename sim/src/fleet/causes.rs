@@ -14,8 +14,8 @@ impl Fleet {
         causes.add_if(Cause::Fork, self.histories.has_forked && self.is_apart(seat));
     }
 
-    /// Whether this member runs, but does not form one cluster with all other running members, for example
-    /// because their history IDs or leaders differ.
+    /// Whether this member runs, but does not form one cluster with all other running members. For example,
+    /// their leaders differ, or their history IDs (which change with each restore or forced start).
     fn is_apart(&self, seat: usize) -> bool {
         let Some(process) = &self.machines[seat].process else { return false };
         let side = |at: usize| {

@@ -204,7 +204,7 @@ impl World for Fleet {
             }
             // Nothing to do here: the workload's simulated operator makes the membership changes.
             Fault::Membership => false,
-            // A leader that is stopped transfers leadership first.
+            // Stopping a leader gracefully makes it transfer leadership before it exits.
             Fault::Transfer => {
                 processes::ask_to_stop(self, self.leader().unwrap_or(victim));
                 true

@@ -2,7 +2,7 @@
 //!
 //! - It has one connection to each endpoint, and uses those that are open in turn. It checks no health.
 //! - It repeats a read after any `Unavailable`, and a write only after the two errors in `UNSENT`.
-//! - It makes 100 attempts, and pauses for 25 ms after each quorum of them.
+//! - It makes up to 100 attempts, and pauses for 25 ms whenever it has tried a quorum of the endpoints.
 //! - It opens a stream again after any `Unavailable` except "no leader", without a limit.
 
 use std::collections::BTreeMap;

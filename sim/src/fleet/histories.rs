@@ -6,9 +6,9 @@
 //! has no history until it has applied an entry of its leader's term, and is then assigned by the history ID
 //! in its state.
 //!
-//! Raft promises nothing once two directories have had one member ID, so that ends a history's checker.
-//! Durability, the state hashes (see `followers`) and the members' own invariants are checked with or without
-//! a history.
+//! Raft promises nothing once two directories have had the same member ID, so the consensus checks of a
+//! history stop when that happens. Durability, the state hashes (see `followers`) and the members' own
+//! invariants are checked with or without a history.
 
 use std::collections::BTreeMap;
 
@@ -79,7 +79,7 @@ impl Fleet {
         self.machines.iter_mut().for_each(|it| it.history = None);
     }
 
-    /// Finds the history of a new data directory, if there can be only one.
+    /// Assigns a new data directory to the first history, or leaves it unassigned if there has been a fork.
     pub(super) fn affiliate(&mut self, seat: usize) {
         let (cluster, id) = (self.machines[seat].cluster, self.machines[seat].identity.id);
         (0..self.histories.all.len()).for_each(|history| self.void_if_known(history, id));
@@ -114,7 +114,7 @@ impl Fleet {
         }
     }
 
-    /// Runs the common checks on a member that has started or taken its inputs.
+    /// Runs the checks that all workloads share, after a member's start or event-loop iteration.
     pub(super) fn observe(&mut self, seat: usize) -> Verdict {
         self.begin_record(seat)?;
         if !self.histories.are_ignored

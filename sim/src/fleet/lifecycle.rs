@@ -26,7 +26,7 @@ use crate::options::Plant;
 use crate::wires::Owner;
 use crate::world::{Planned, Shared, World, disks, moments, processes};
 
-/// The progress of a start, for the workload that has given it its flags.
+/// The progress of a member's start, as reported to the workload (the simulated test) that chose its flags.
 #[derive(Debug)]
 pub(crate) enum Launch {
     /// The start procedure is waiting, and may have queued requests for the workload to send.

@@ -28,9 +28,10 @@ pub(crate) type AuditLog = Box<dyn Fn() -> Box<dyn AuditQueue>>;
 /// The settings of one machine, which apply from its next start. [`Knobs`] has those of all machines.
 pub(crate) struct Flags {
     pub(crate) name: String,
-    /// The highest format level that its binary supports. If `None`, the fleet's `Versions` decides.
+    /// The newest data format that the machine's binary supports. If `None`, the simulator's `Versions`
+    /// decides.
     pub(crate) version: Option<Level>,
-    /// None if tokens are JWTs.
+    /// The lifetime of simple auth tokens. `None` if the member issues JWTs instead.
     pub(crate) token_ttl: Option<Duration>,
     pub(crate) txn_ops_max: usize,
     pub(crate) audit: Option<(AuditLevel, AuditLog)>,
@@ -40,8 +41,8 @@ pub(crate) struct Flags {
     pub(crate) backup_target: usize,
     /// A supervisor restarts the process whenever it ends.
     pub(crate) is_supervised: bool,
-    /// Whether the workload supplies the flags of each start, and the environment that reaches other
-    /// members.
+    /// Whether the workload (the simulated test) controls each start. It then supplies the flags, and the
+    /// means by which the starting process sends requests to other members.
     pub(crate) decides_start: bool,
     /// Selects the server's background jobs that the workload performs instead of the fleet.
     pub(crate) delegates: fn(&Job) -> bool,
@@ -75,7 +76,7 @@ pub(crate) struct Machine {
     pub(crate) held_down: bool,
     /// The newest revision and v2 index that it has returned to any client.
     pub(crate) told: (i64, u64),
-    /// The voters that it knew when it last ended.
+    /// The voters in the member's configuration when its last process ended.
     pub(crate) voters: BTreeSet<MemberId>,
     /// The disk's write queues that hang, and the completion events that are held back meanwhile.
     pub(super) hung: (&'static [Lane], Vec<Planned>),
@@ -130,7 +131,7 @@ impl Machine {
         self.process.is_none() && self.starting.is_none()
     }
 
-    /// The voters that it knows, or will know when it runs again.
+    /// The voters in the member's configuration: the current one if it runs, or else the last known one.
     pub(crate) fn voters(&self) -> BTreeSet<MemberId> {
         self.replica()
             .map_or_else(|| self.voters.clone(), |it| it.membership().configuration().voters)

@@ -116,11 +116,11 @@ pub(crate) enum News {
     /// The process of this incarnation has ended.
     Ended(usize, u64),
     Struck(Fault),
-    /// This member should stay away while an operator replaces all others.
+    /// The workload should keep the member in this seat down while its operator replaces all other members.
     Succession(usize),
 }
 
-/// Actors and rules on a fleet.
+/// A test that runs on a fleet: simulated clients and operators, and the checks that are specific to them.
 pub(crate) trait Workload {
     fn fleet(&mut self) -> &mut Fleet;
 

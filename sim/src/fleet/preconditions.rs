@@ -15,7 +15,7 @@ use crate::check::{Rule, Verdict};
 /// What the simulator knows about the members of one history.
 #[derive(Default)]
 pub(super) struct Preconditions {
-    /// The highest format level that each has supported, and the longest log that it has had.
+    /// For each member, the highest format level that it has supported, and its highest log index so far.
     best: BTreeMap<MemberId, (Level, Index)>,
     /// The newest state that any of them has applied.
     newest: Option<(Index, Level, Configuration)>,

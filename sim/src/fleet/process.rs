@@ -148,7 +148,7 @@ impl Process {
     }
 }
 
-/// A process in a turn, and what it touches.
+/// A process, together with the parts of the simulation that it needs during one turn.
 pub(crate) struct Turn<'a> {
     pub(crate) seat: usize,
     pub(crate) time: u64,

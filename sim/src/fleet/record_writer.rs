@@ -70,7 +70,8 @@ impl Fleet {
         if std::mem::replace(&mut newest.was_withdrawn, is_withdrawn) || !is_withdrawn {
             return Ok(());
         }
-        // `may_leave_for` an unknown history ID is true only if the record says that the member is withdrawn.
+        // Check that the record marks the member as withdrawn. `may_leave_for` tests that indirectly: for an
+        // unknown history ID such as 0, it is true only in that case.
         Rule::OneStore.require(newest.record.may_leave_for(HistoryId(0)), || {
             format!("m{seat} stops serving because of another history, and does not store that")
         })

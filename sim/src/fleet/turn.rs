@@ -212,7 +212,8 @@ impl Fleet {
     fn begin_job(&mut self, seat: usize, id: JobId, job: Job) {
         let incarnation = self.machines[seat].incarnation;
         let result = match job {
-            // A new cluster derives its history ID from such a secret, so secrets must not repeat.
+            // Secrets must not repeat: a new cluster derives from one the history ID that distinguishes it
+            // from other clusters.
             Job::Secret(length) => JobResult::Secret(
                 (0..length).map(|_| self.chance.bits().to_le_bytes()[0]).collect(),
             ),
@@ -239,8 +240,9 @@ impl Fleet {
                 let text = format!("the cluster of m{seat} has accepted a write before its import");
                 Err(Rule::OneWriter.broken(&text))
             }
-            // These exits are legitimate if two data directories have had one member ID. The simulator cannot
-            // rule that out for a machine without a `history`.
+            // These exits are legitimate if two data directories have had the same member ID. The simulator
+            // cannot rule that out if it does not know which cluster the machine belongs to (`history` is
+            // `None`).
             StopReason::Superseded | StopReason::Overruled(_)
                 if self.machines[seat].history.is_none() =>
             {

@@ -40,8 +40,8 @@ const TABLE: &[Row] = &[
     (&["the v2 API accepts writes"], 0, &[(Own, &[V3Auth])]),
     (&["removed from the cluster"], 0, &[(Any, &[Membership, Outsider, Fork])]),
     (&["may run on a copy", "the state hash of a member differs"], 5, &[(Any, &[Fork])]),
-    // A restored member that learns its cluster's history ID reconnects to the peers that have not confirmed
-    // that ID yet.
+    // A restored member reconnects when it learns the history ID that distinguishes the restored cluster from
+    // the original, because its earlier handshakes have not confirmed that ID.
     (&["needs a new handshake"], 5, &[(Any, &[Fork, Damage]), (Own, &[Restored])]),
     (&["history", "serves clients again"], 5, &[(Any, &[Fork, Damage])]),
     (&["cluster ID mismatch"], 0, &[(Any, &[Fork]), (Own, &[HostileClient])]),
@@ -68,7 +68,8 @@ const TABLE: &[Row] = &[
     ),
 ];
 
-/// All other warnings. Repeated ones are summarized after ten seconds.
+/// The row for all other warnings. Its lag allows for repeated warnings, which a member logs as a summary ten
+/// seconds later.
 const OTHERS: Row = (
     &[],
     10,

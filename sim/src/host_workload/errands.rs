@@ -12,7 +12,8 @@ use crate::http::talk::Call;
 #[derive(Clone, Debug)]
 pub(super) struct Line(pub(super) String);
 
-/// Each errand: its condition, or an empty text, and its lines.
+/// All errands (sequences of calls), each as the condition under which it may run and its lines. The
+/// condition is empty if the errand may always run.
 pub(super) fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
     let paragraphs = include_str!("errands.txt").split("\n\n").filter(|it| !it.starts_with('#'));
     paragraphs.map(|text| {

@@ -33,8 +33,10 @@ use crate::world::{Step, World, disks, idle, processes, slow_disks};
 const PATIENCE: Duration = Duration::from_secs(60);
 
 impl HostWorld {
-    /// Whether a leader has resigned because of low bandwidth. A burst of bytes arrives all at once, which
-    /// can take longer than an election timeout. To the members that looks like a link that drops entries.
+    /// Whether a leader has stepped down because of low bandwidth.
+    ///
+    /// The simulated network delivers a burst of bytes only when all of it is transmitted, which can take
+    /// longer than an election timeout. To the members that looks like a link that drops entries.
     fn has_resigned_during_burst(&self) -> bool {
         let silence = self.fleet.wires.network.sending_time(BURST_BYTES);
         let mut replicas = self.fleet.machines.iter().filter_map(Machine::replica);
@@ -213,8 +215,10 @@ impl HostWorld {
         })
     }
 
-    /// Finds a new voter that is refused because it runs an older version. A cluster that the current version
-    /// has bootstrapped with a peer secret does that, and tells the operator to upgrade the voter.
+    /// Finds a new voter that the cluster refuses because the voter runs an older version.
+    ///
+    /// This happens if the current version bootstrapped the cluster with a peer secret. The operator is then
+    /// told to upgrade the voter.
     fn refused_old_voter(&self) -> Option<usize> {
         let leader = self.fleet.leader();
         // Without the refused voter there may be no quorum, and so no leader. Then all running members are
@@ -294,7 +298,8 @@ impl HostWorld {
         require(self.unsettled().is_empty(), || format!("{phase}, and later: {}", self.unsettled()))
     }
 
-    /// A probing client whose write was not acknowledged yet.
+    /// Finds a client that tests whether a member serves writes (a "probing" client), and whose write has not
+    /// been acknowledged yet.
     fn unserved(&self, before: usize) -> Option<(usize, Dialect)> {
         self.guests[before..].iter().find_map(|guest| match guest {
             Guest::Client(client) if client.served == 0 => {

@@ -23,7 +23,7 @@ impl HostWorld {
         !self.fleet.troubled || self.fleet.swarm.is_calm()
     }
 
-    /// Whether nothing has been slow or without a leader since that time.
+    /// Whether this is a fast world, still before its final checks, that has had a leader since `time`.
     pub(super) fn is_fast_since(&self, time: u64) -> bool {
         self.fleet.troubled
             && self.fleet.swarm.is_fast()

@@ -137,7 +137,8 @@ impl HostWorld {
                 }
                 _ => {}
             }
-            // If the membership is fixed, the strict check only affects the administrator's calls.
+            // Enable `--strict-reconfig-check` here only in runs without membership faults, where it affects
+            // nothing but the calls of `Guest::Administrator`.
             let changes_members = [Fault::Membership, Fault::Succession].map(|it| swarm.draws(it));
             swarm.knobs.strict_reconfig_check |= seed % 2 == 1 && !changes_members.contains(&true);
             tenants = Tenants::of(seed, swarm);

@@ -44,7 +44,8 @@ struct Open {
     ask: Ask,
     token: Option<String>,
     asked: u64,
-    /// Which start of the member `first` was read from. A restart makes `first` invalid.
+    /// Identifies the member's process when the call began. If the member restarts, `first` is no longer
+    /// valid.
     incarnation: u64,
     /// The member's applied index when the call began. `fresh` is the highest of any member. See
     /// [`Observation`].

@@ -337,7 +337,7 @@ impl Open {
         self.watch.opened.is_some() && self.watch.end.is_none() && !self.is_cancelled
     }
 
-    /// Returns whether the response is one that this watch has asked for.
+    /// Records a response for this watch. Returns false if the watch should not have received it.
     fn on_response(&mut self, (now, trace): (u64, &mut Trace), response: WatchResponse) -> bool {
         let (call, revision) = (self.watch.call, revision(response.header));
         let mut is_expected = self.watch.end.is_none();

@@ -3,6 +3,8 @@
 //! The received events are compared with those that the committed log produces: they must be in order,
 //! without duplicates, and without gaps from the wait index to the last one received. A client may only
 //! receive an event if it had read permission at the event's index or later.
+//!
+//! "The history" is the window of recent events that a member keeps for watches with a past wait index.
 
 use quorra_core::replica::{Read, Request};
 use quorra_core::store::v2::auth::{Access, Caller, Claim};
@@ -234,8 +236,8 @@ impl Record {
 
     /// Whether this is a long poll that should have received an event by now.
     ///
-    /// Streams and watches in worlds with users are exempt: a stream goes silent after an event from
-    /// the history, and so does a watch whose user loses permission.
+    /// Two kinds of watch are exempt. A stream delivers nothing more once it has served an event from the
+    /// history. In runs with v2 users, any watch may go silent because its user has lost permission.
     fn is_unanswered(&self, events: &[Event]) -> bool {
         let waits = !self.watch.stream && self.heard.is_empty() && self.claim.is_none();
         let Some(registered) = self.registered.filter(|_| waits && self.cleared.is_none()) else {
@@ -300,8 +302,9 @@ impl Record {
 
     /// Whether the watch must receive this event.
     ///
-    /// As in etcd, two kinds are not guaranteed: hidden keys are only delivered from the history, and
-    /// the removal of an ancestor directory only if the watched key existed.
+    /// As in etcd, two kinds of event are not guaranteed. Events of hidden keys (whose names start with `_`)
+    /// are delivered only from the history. The removal of an ancestor directory is delivered only if the
+    /// watched key existed.
     fn surely_hears(&self, event: &Event) -> bool {
         let (path, own) = (&event.node.path, &self.watch.path);
         let shown = below(path, own).is_some_and(|rest| {
@@ -344,8 +347,8 @@ pub(super) fn check(records: &[Record], events: &[Event], window: u64) -> Result
     records.iter().try_for_each(|record| record.check(events, window))
 }
 
-/// Checks v2 watches against the permissions. Those at an event's index or any later one may allow it,
-/// because delivery can be delayed.
+/// Checks that v2 watches respect read permissions. Delivery can be delayed, so an event is allowed if the
+/// caller had permission at the event's index or at any later one.
 ///
 /// # Errors
 /// If a caller received an event without permission, or was denied despite having permission.

@@ -61,14 +61,14 @@ pub(super) struct View {
     pub(super) switch_revision: i64,
     /// The newest source revision of which this cluster has had a complete copy.
     pub(super) copied: i64,
-    /// The revisions of the copies that are kept as files.
+    /// The revisions at which the importing cluster has saved its imported data to a file that still exists.
     kept: BTreeSet<i64>,
     is_aborted: bool,
 }
 
 #[derive(Default)]
 pub(super) struct Checker {
-    /// The clusters that run, and the original source.
+    /// The state of each running cluster, and of the source that the run began with (the "original" source).
     pub(super) views: BTreeMap<Deployment, View>,
     /// The original source was stopped for good.
     pub(super) is_source_gone: bool,

@@ -104,7 +104,7 @@ impl Client {
         self.report(Response::Holds(promise));
         let (end, moves) =
             (sent + self.chance.between(1, 40) * SECOND, self.chance.pick(&[0, 0, 200]));
-        // As etcd's client does, it gives the lock up when a whole TTL has passed without a confirmation.
+        // Like etcd's client, give up the lock when a whole TTL has passed without a successful keep-alive.
         while tasks::now() < end.min(promise.until) {
             sleep(Duration::from_secs(ttl) / 4).await;
             let (sent, request) = (tasks::now(), LeaseKeepAliveRequest { id: lease });

@@ -83,7 +83,7 @@ impl ImportWorld {
         self.fleet.schedule(self.fleet.now + time, Planned::Heal);
     }
 
-    /// Suspends the rules with a time limit, for this long and the recovery after it.
+    /// Suspends the checker's time limits for `time`, plus `RECOVERY`.
     pub(super) fn trouble(&mut self, time: u64) {
         self.troubled_until = self.troubled_until.max(self.fleet.now + time);
     }

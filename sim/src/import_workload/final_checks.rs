@@ -191,8 +191,8 @@ impl ImportWorld {
 
     /// Writes to the source's replacement, while the import is cut off, until it passes the copy's revision.
     ///
-    /// Then the replacement is compacted or, if `passes_log`, also passes the old source's Raft index, so
-    /// that only its keys distinguish it from the old source.
+    /// Then the replacement is compacted. With `passes_log`, its Raft index is instead raised above the old
+    /// source's, so that the import can tell the two clusters apart only by their keys.
     async fn outgrow_copy(&mut self, passes_log: bool) -> Verdict {
         self.separate(if passes_log { PATIENCE / 2 } else { BOUND });
         let (wanted, entries) = (self.checker.source().revision, self.checker.source().applied);

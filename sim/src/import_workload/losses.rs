@@ -9,7 +9,7 @@ use quorra_net::proto::AlarmAction;
 use super::checker::BOUND;
 use crate::chance::Chance;
 
-/// What a proxy loses of a call. The caller gets the same error for both.
+/// Whether a failed call has lost its request or its response. The caller gets the same error for both.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Loss {
     Request,

@@ -117,8 +117,8 @@ impl ImportWorld {
 
     /// Runs up to the first rule that breaks. Must be madsim's main task.
     pub(crate) async fn run(&mut self) -> Verdict {
-        // New clusters reach the current format level without `upgrade finalize`, so tell the checker to
-        // allow that.
+        // A new cluster adopts the current data format without `upgrade finalize`. Tell the version checker
+        // to allow that, or it would report an unrequested finalization.
         self.fleet.versions.request_finalization();
         self.fleet.tick_every(25 * MILLISECOND);
         self.set_up().await?;

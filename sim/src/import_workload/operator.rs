@@ -1,4 +1,5 @@
-//! The operator, who sets the import up and then acts without regard to its phase.
+//! The simulated operator, who starts a live import and then issues random commands, whichever phase the
+//! import is in.
 //!
 //! A live import replicates a running cluster (the "source") into a new one (the "copy"). To finish, it makes
 //! the source reject writes with a CORRUPT alarm (the "fence"), and then the copy starts to accept writes
@@ -31,9 +32,9 @@ const COPY_ID: ClusterId = ClusterId(0xc0b1);
 const CONFIGURATION: Bytes = Bytes::from_static(b"configuration");
 /// The source's log begins with this many entries that create no revision.
 ///
-/// They keep its Raft index ahead of that of a source restored from a backup. An import cannot detect the
-/// restore if the restored source has made more such entries unobserved, and is compacted beyond the copy's
-/// revision.
+/// They ensure that the Raft index falls if the source is later restored from a backup, which lets the import
+/// detect the restore. It could not detect it if the restored source, while unobserved, passed the old Raft
+/// index and was compacted beyond the copy's revision.
 const AGE: usize = 120;
 /// How long anything may take without faults.
 pub(super) const PATIENCE: u64 = 60 * SECOND;

@@ -1,4 +1,5 @@
-//! What the clients and the operator report to the checker.
+//! What the simulated clients and operator report to the checker of a live import, which copies one running
+//! cluster into another.
 
 use bytes::Bytes;
 

@@ -49,7 +49,8 @@ pub(super) enum Report {
     /// An importer's result for a job, with the machine and the start (incarnation) that requested it.
     Job(usize, u64, JobId, ImportNext),
     Logged(usize, String),
-    /// Whether a machine now has a file with the copy at this revision.
+    /// An importer has saved (true) or discarded (false) a file with the imported data. Holds the machine and
+    /// the revision of that data.
     Copy(usize, i64, bool),
     Client(Response),
 }
@@ -90,7 +91,7 @@ impl<T> Inbox<T> {
     }
 }
 
-/// The messages of a response. None or an error follows the last one.
+/// The messages of a response. The last message is followed by `Ok(None)` or an error.
 pub(super) type Stream = Inbox<Result<Option<Bytes>, CallError>>;
 
 pub(super) fn no_answer(text: &str) -> CallError {
@@ -311,8 +312,8 @@ pub(super) struct Calls {
     pub(super) losses: Losses,
     /// When a request was last held back.
     pub(super) delayed_at: u64,
-    /// The machines that were asked to change an alarm. The world drains this list, to explain their alarm
-    /// warnings.
+    /// The machines that were asked to raise or disarm an alarm. The world drains this list, and records that
+    /// alarm warnings in those machines' logs are expected.
     pub(super) alarmed: Vec<usize>,
     /// How many requests importers have sent.
     pub(super) importer_requests: u64,

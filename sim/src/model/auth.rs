@@ -169,7 +169,7 @@ impl Model {
         Ok(Changed::User { roles, created })
     }
 
-    /// The user `root` always has its role.
+    /// Returns `roles`, plus the role `root` if the user is `root`, who always has that role.
     fn with_root(&self, name: &str, roles: List) -> List {
         let has = roles.iter().flatten().any(|role| role == "root");
         if name != "root" || has {

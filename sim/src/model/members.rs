@@ -1,4 +1,5 @@
-//! The membership, as far as it decides whether a change takes effect.
+//! The reference model of the cluster's membership. It tracks only what decides whether a membership change
+//! is accepted.
 
 use std::collections::BTreeSet;
 

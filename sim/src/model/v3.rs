@@ -159,7 +159,8 @@ impl Model {
                 && within(range.create_revisions, record.create_revision())
         });
         let limit = if range.limit == 0 { usize::MAX } else { range.limit as usize };
-        // Without an order or a filter etcd applies the limit first, and still sorts by the target.
+        // Without a sort order or a revision filter, etcd applies the limit first, and then sorts the
+        // remaining keys by `sort_target`.
         let is_filtered = (range.mod_revisions, range.create_revisions) != ((0, 0), (0, 0));
         if range.order == SortOrder::None && !is_filtered {
             records.truncate(limit.saturating_add(1));
@@ -377,7 +378,7 @@ mod tests {
         Interval::From(Bytes::from_static(b"\0"))
     }
 
-    /// The generations of etcd's own example: create, change, remove, create again.
+    /// Follows the example in etcd's documentation: a key is created, changed, deleted and created again.
     #[test]
     fn a_key_counts_its_versions_from_each_creation() {
         let mut model = Model::default();

@@ -19,11 +19,11 @@ use crate::tasks::Node;
 pub(crate) struct Run {
     pub(super) command: Command,
     node: Node,
-    /// The members that it must remove.
+    /// The members that the command must remove.
     leaving: Vec<MemberId>,
     /// The members that had been removed when it began.
     removed_before: BTreeSet<MemberId>,
-    /// None while it runs.
+    /// The command's result. `None` while the command runs.
     pub(crate) result: Option<Result<(), String>>,
 }
 
@@ -84,7 +84,8 @@ impl OperatorWorld {
         });
     }
 
-    /// Kills a command at its current await point. While there are faults, it is mostly run again.
+    /// Kills a command at its current await point. During the fault phase, the command is then usually
+    /// restarted.
     pub(super) fn interrupt(&mut self, run: usize) {
         if self.runs[run].result.is_some() {
             return;

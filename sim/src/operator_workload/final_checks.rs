@@ -119,7 +119,8 @@ impl OperatorWorld {
     /// Starts a member with `--force-new-cluster` while all are stopped. The start fails if the member is not
     /// in its own member list.
     async fn force(&mut self, at: usize) -> Verdict {
-        // Start without the flag first, so that the forced start is not taken for a flag that was left on.
+        // Start without the flag first. A member whose previous start was also forced would assume that the
+        // operator had only forgotten to remove the flag.
         for forces in [false, true] {
             self.disable(at);
             self.services[at].history_flags.forces = forces;
@@ -198,7 +199,8 @@ impl OperatorWorld {
     async fn join(&mut self, at: usize) -> Verdict {
         if !self.listed().iter().any(|it| it.at == at && it.is_running) {
             self.wipe(at)?;
-            // `member replace` leaves a member alone until its cluster has noticed that it is down.
+            // Wait until the cluster has noticed that the old member is down. Before that, `member replace`
+            // does not replace it.
             self.wait(3 * SECOND).await?;
         }
         self.services[at].listing = Listing::Members;

@@ -18,9 +18,9 @@ pub(crate) enum Command {
 /// How `member retire` is told about machines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Naming {
-    /// Those that leave, by name.
+    /// The command lists the machines that leave, by name.
     Names,
-    /// Those that leave, as `NAME=PEER_URL`.
+    /// The command lists the machines that leave, as `NAME=PEER_URL`.
     Pairs,
     /// The command lists the machines that stay, and all others leave.
     Keep,

@@ -1,9 +1,10 @@
 //! Checks when a restored member may join a history that had begun before the member was restored.
 //!
-//! A history is a cluster's lineage since its bootstrap, restore or forced start. Joining an older one is
-//! right for the last host of a slow restore, whose peers have already started. It is wrong if that history
-//! survives only on hosts that the restore has missed. So a quorum must have run the history since the
-//! member's restore, unless the operator has named it with `--join-history`.
+//! A history is a cluster's lineage since its bootstrap, restore or forced start. An operator restores a
+//! cluster host by host, so the last host may rightly join a history that its restored peers have already
+//! begun. But it must not join an old history that survives only on hosts that the operator forgot to
+//! restore. So a quorum must have run the history since the member's restore, unless the operator has named
+//! the history with `--join-history`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

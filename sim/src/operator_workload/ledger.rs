@@ -77,10 +77,10 @@ struct Directory {
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) machine: usize,
-    /// Empty until it has published one.
+    /// The member's name. Empty until the member has published it.
     pub(super) name: String,
     pub(super) is_voter: bool,
-    /// At least so many writes came before its addition.
+    /// A lower bound for the number of writes that were applied before the member was added.
     joined_after: usize,
 }
 
@@ -94,7 +94,7 @@ pub(super) struct Ledger {
     /// The revisions of writes that were acknowledged while a machine was `blocked`. Each is checked once it
     /// shows up in a state.
     unchecked: BTreeMap<WriteId, i64>,
-    /// When each state was first restored, by its last write.
+    /// When each state was first restored from a snapshot. A state is identified by its last write.
     restores: BTreeMap<Option<WriteId>, u64>,
     directories: [Directory; MACHINES],
     members: BTreeMap<MemberId, Member>,
@@ -230,7 +230,8 @@ impl Ledger {
     pub(super) fn note_members(&mut self, state: &State, joined_after: usize) {
         let membership = state.membership();
         self.removed.extend(&membership.removed);
-        // The member entry that marks a forced start has no peer URL, and so no machine.
+        // A start with `--force-new-cluster` leaves a marker in the member list. Skip it: it has no peer URL,
+        // and so no machine.
         for (id, listed) in membership.members.iter().filter(|(_, it)| !it.peer_urls.is_empty()) {
             let member = self.members.entry(*id).or_insert_with(|| {
                 let (machine, _) = address_of(&listed.peer_urls[0]).expect("members are machines");

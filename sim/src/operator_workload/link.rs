@@ -26,7 +26,7 @@ pub(super) struct Request {
 
 type Mail = (Vec<Request>, Vec<Report>);
 
-/// A task's access to the world.
+/// The handle through which a task sends its calls to the simulated members.
 #[derive(Clone, Debug)]
 pub(super) struct Link {
     /// Where in the network the task runs.

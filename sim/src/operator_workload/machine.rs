@@ -180,8 +180,9 @@ impl OperatorWorld {
                 let service = &mut self.services[at];
                 service.seen = 0;
                 let history = self.fleet.machines[at].replica().and_then(|it| it.state().history());
-                // A member that crashes before it has written `member/history` reports the forced start
-                // again. So an unchanged history ID does not count as another new cluster.
+                // A forced start gives the cluster a new history ID. A member that crashes before it has
+                // saved that ID in `member/history` reports the same forced start again, so count a new
+                // cluster only if the ID has changed.
                 if is_forced && (history.is_none() || history.map(|it| it.id) != service.history) {
                     self.ledger.branched(at, self.fleet.now);
                     self.availability.forced(history.map(|it| it.id), service.history);

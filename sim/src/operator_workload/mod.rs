@@ -4,9 +4,9 @@
 //! Raft log) can exist at once. The `ledger` follows them by the writes that each data directory has applied,
 //! and never by an ID that the product reports.
 //!
-//! Start, rejoin, replace and retire are `quorra_net::procedures`, and reach the members through a `link`,
-//! as the clients do. The fleet runs the starts. The others are madsim tasks, on a node for each machine and
-//! for each command.
+//! Starting, rejoining, replacing and retiring a member use the production code in `quorra_net::procedures`.
+//! Like the clients, that code reaches the members through a `link`. The fleet runs the starts itself. The
+//! other procedures are madsim tasks, with one madsim node for each machine and for each command.
 //!
 //! A run has two phases. First the `operator` acts carelessly while faults strike. Then the faults end,
 //! and `final_checks` follows the runbooks, which must lead to a complete cluster.
@@ -115,7 +115,8 @@ pub(crate) struct OperatorWorld {
     meetings: Meetings,
     late_restores: LateRestores,
     availability: Availability,
-    /// The operator has used `--overrule-history`, which reverses the members' choice between two histories.
+    /// Whether the operator has used `--overrule-history`. When two histories meet, the members decide which
+    /// one stops serving, and this flag reverses their decision.
     has_overruled: bool,
     /// The newest snapshot that a client has saved.
     snapshot: Option<bytes::Bytes>,

@@ -31,7 +31,7 @@ struct Meeting {
     due: Option<u64>,
     /// The order in which the two have served clients since `due`, without consecutive repeats.
     served: Vec<usize>,
-    /// The machine that has given way must not serve again when the contact ends.
+    /// Whether the machine that has given way must keep refusing clients even after the contact ends.
     lasts: bool,
 }
 
@@ -49,7 +49,7 @@ impl Meetings {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Promise {
     Nothing,
-    /// One stops serving clients for as long as it is in contact with the other.
+    /// One of the two machines stops serving clients for as long as it is in contact with the other.
     WhileHeard,
     Lasting,
 }
@@ -140,8 +140,9 @@ impl OperatorWorld {
                 .filter(|_| self.availability.descends(other, own))
                 .map(|_| Promise::Lasting);
         }
-        // The two have different cluster keys, so an incoming connection is unauthenticated. The loser cannot
-        // learn of an operator's `--overrule-history` from it.
+        // The two have different cluster keys (shared secrets), so the loser cannot authenticate a connection
+        // from the winner. It therefore cannot learn over that connection that the operator has used
+        // `--overrule-history`.
         let believes_callers = ours.membership().members.len() == 1
             && own == HistoryId::of_key(key)
             && !self.has_overruled;

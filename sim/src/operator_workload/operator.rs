@@ -150,8 +150,10 @@ impl OperatorWorld {
         self.pause(2 * SECOND).await
     }
 
-    /// Starts one initial member late, with the state `existing`: the one that the first log entry adds. It
-    /// is isolated as soon as it has that entry, according to which it is the only voter.
+    /// Starts one initial member late, with `--initial-cluster-state=existing`.
+    ///
+    /// It is the member that the first log entry adds, so with only that entry it appears to be the sole
+    /// voter. It is isolated at exactly that point.
     async fn deploy_with_late_joiner(&mut self) -> Verdict {
         let mut others = self.wanted.clone();
         others.sort_by_key(|at| self.newcomer(*at).intended().member);

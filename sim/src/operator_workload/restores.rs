@@ -18,12 +18,14 @@ use crate::restore;
 use crate::story::Kind;
 
 impl OperatorWorld {
-    /// `snapshot restore` fills an empty directory, in a restore that began at this time.
+    /// Runs `snapshot restore` on an empty directory. `began` is when the operator began to restore the
+    /// cluster.
     pub(crate) fn restore_onto(&mut self, at: usize, file: Bytes, began: u64) -> Verdict {
         self.install_snapshot(at, &self.newcomer(at).intended(), (file, Term(0)), began)
     }
 
-    /// `quorractl restore`, which first asks the other members. Returns whether it has restored.
+    /// Runs `quorractl restore`, which first queries the other members and may refuse. Returns whether the
+    /// snapshot was restored.
     pub(crate) async fn restore_guarded(
         &mut self,
         at: usize,
@@ -76,7 +78,8 @@ impl OperatorWorld {
         Ok(())
     }
 
-    /// Starts a machine that has only the `layout` file of a restored directory. It must not bootstrap.
+    /// Simulates an interrupted restore, which has written only the data directory's `layout` file, and
+    /// starts the machine. The member must not bootstrap an empty cluster.
     pub(super) async fn start_incomplete_restore(&mut self) -> Verdict {
         self.wipe(CLONE)?;
         self.fleet.machines[CLONE].disk.establish(true);

@@ -117,7 +117,7 @@ impl OperatorWorld {
         let joins = self.fleet.chance.per_mille(500);
         self.follow_advice(at, joins);
         if joins && self.fleet.chance.per_mille(400) {
-            // The first attempt does not reach the other history.
+            // Isolate the member for a while, so that its first attempt to join the other history fails.
             self.fleet.wires.network.isolate(at, None, MACHINES);
             self.wait(6 * SECOND).await?;
             self.fleet.wires.network.heal();
@@ -145,8 +145,8 @@ impl OperatorWorld {
         self.enable(at, 0);
     }
 
-    /// Restarts a member with this content in one of its small files. If it does not write the file again,
-    /// the operator puts the old one back.
+    /// Overwrites one of the small files that control startup with `text`, and restarts the member. Unless
+    /// the member rewrites the file within a second, the original content is restored.
     pub(super) async fn start_with_damage(
         &mut self,
         at: usize,

@@ -7,7 +7,7 @@ use quorra_core::store::State;
 use super::Scenario;
 use crate::disk::Disk;
 
-/// What a machine had synced, as a snapshot of its volume holds it.
+/// A copy of the data that a machine had synced, like a snapshot of its volume.
 #[derive(Debug)]
 pub struct DirectoryCopy {
     at: usize,

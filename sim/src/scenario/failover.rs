@@ -1,4 +1,4 @@
-//! The rules for a change of leader.
+//! Assertions for scripted tests in which the leader changes.
 
 use std::time::Duration;
 

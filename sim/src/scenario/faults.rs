@@ -115,8 +115,9 @@ impl Scenario {
     /// From now on, [`Self::fill_disk`] also fails overwrites, as on btrfs.
     pub fn use_copy_on_write(&mut self, at: usize) {
         self.world.fleet.machines[at].disk.space.shortage = Shortage::CopyOnWrite;
-        // A member that stops serving in favor of a diverged cluster cannot fully record that on such a disk,
-        // and then refuses to start. Allow that refusal.
+        // When two diverged clusters meet, the members of one stop serving and record that on disk. A full
+        // copy-on-write disk can leave that record incomplete, and the member then refuses to start. Allow
+        // that refusal.
         self.world.services[at].is_damaged = true;
     }
 

@@ -10,7 +10,8 @@ use crate::chance::nanos;
 use crate::check::Rule;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// The deadline of each call under load, and the time after a fault from which none may fail.
+/// The deadline of each call in `expect_unnoticed`. Calls that begin at least this long after the start of a
+/// fault must not fail.
 const GRACE: Duration = Duration::from_secs(5);
 
 impl Scenario {

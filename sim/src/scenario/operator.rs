@@ -23,7 +23,7 @@ pub enum Flag {
     Alone,
     /// `--initial-cluster-state=existing`, with the current members.
     Existing,
-    /// The binary supports format levels up to this one.
+    /// The binary supports the data formats up to this version ("format level").
     Version(Level),
     /// `--leader-priority`
     LeaderPriority(u32),
@@ -146,7 +146,8 @@ impl Scenario {
         })
     }
 
-    /// Wipes a machine, and gives it the converted directory of an etcd with this state and this term.
+    /// Simulates a takeover of etcd's data directory: wipes the machine, and installs what converting a
+    /// directory with this state and Raft term would produce.
     #[track_caller]
     pub fn take_over(&mut self, at: usize, snapshot: &Bytes, term: Term) {
         self.wipe(at);

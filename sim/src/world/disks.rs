@@ -61,8 +61,8 @@ fn begin_lane(world: &mut impl World, seat: usize, lane: Lane) {
     activity.busy_until = activity.busy_until.max(done);
     world.schedule(done, Planned::LaneDone(seat, incarnation, lane));
     if let Some(moment) = moment {
-        // A crash comes within twice the batch's duration: half of them during the batch, and half right
-        // after it.
+        // If a crash is planned for this moment, it comes at a random time within twice the batch's duration.
+        // So half of the crashes interrupt the batch, and half follow right after it.
         moments::at_moment(world, seat, moment, 2 * duration);
     }
 }
@@ -103,8 +103,9 @@ pub(super) fn on_lane_done(
         let (stage, member) = world.at(seat);
         // Bootstrap synthesizes one entry for each initial member, or two entries after a restore.
         let has_entries = recovered.raft().last().index.0 > stage.founders.len().max(2) as u64;
-        // A salvage (the recovery of what is intact from damaged files) cannot know that a damaged snapshot
-        // was never installed, so it distrusts the WAL's end. Such a disk is not checked.
+        // Check that salvage (the recovery of what is intact from damaged files) finds all entries. Skip a
+        // disk with a badly written snapshot: salvage cannot know that the snapshot was never installed, so
+        // it distrusts the end of the WAL.
         if has_entries && !member.disk.has_miswritten_checkpoint() {
             salvage::check_complete(seat, member.disk, &recovered)?;
         }
@@ -207,7 +208,7 @@ pub(crate) fn on_refusal(world: &mut impl World, seat: usize, refusal: StartErro
     Ok(())
 }
 
-/// A machine is lost with its disk, unless the cluster cannot do without it. Returns whether it was.
+/// Destroys a machine and its disk, unless the cluster cannot tolerate that. Returns whether it did so.
 pub(crate) fn lose(world: &mut impl World, seat: usize) -> bool {
     if !world.can_spare(seat) {
         return false;

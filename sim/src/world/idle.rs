@@ -9,8 +9,8 @@ use super::World;
 use crate::chance::nanos;
 use crate::check::{Rule, Verdict};
 
-/// The time for an idle member's last writes, in nanoseconds: a WAL record that proves the earlier ones
-/// synced, and the file with the WAL's high-water mark.
+/// The time allowed for an idle member's last two writes, in nanoseconds: a WAL record which confirms that
+/// the earlier records were synced, and the file that records how far the WAL is durable.
 pub(crate) const SETTLING: u64 = 2_300_000_000;
 /// How long the cluster is observed after `SETTLING`, in nanoseconds.
 pub(crate) const WATCHED: u64 = 1_000_000_000;
@@ -38,7 +38,8 @@ pub(crate) struct Sample {
     activity: Activity,
 }
 
-/// Samples the members of the cluster. Empty if one of them has a reason to write.
+/// Samples the members of the cluster. Empty if a member may rightly write without clients, for example to
+/// expire a v2 key or to compact automatically.
 pub(crate) fn sample(world: &mut impl World) -> Vec<Sample> {
     let Some(leader) = world.leader() else { return Vec::new() };
     let members = world.at(leader).1.replica.map(|it| it.membership().members.clone());

@@ -47,7 +47,7 @@ pub(crate) enum Planned {
     /// One of a disk's write queues has finished its batch.
     LaneDone(usize, u64, Lane),
     Strike(Fault),
-    /// A fault strikes this member, which has just taken a step of a protocol.
+    /// A fault strikes this member, timed to follow one of its steps in an election, a start or the like.
     Aimed(Fault, usize),
     /// A directory is replaced by an older copy, if the cluster can tolerate that by now.
     Rollback(Box<Rollback>),
@@ -177,7 +177,7 @@ pub(crate) struct Handicap {
     pub(crate) dies_after: Option<usize>,
 }
 
-/// The body of [`World::at`]. It is for a world with one cluster.
+/// The body of [`World::at`] for a world that has only one cluster.
 macro_rules! borrow_parts {
     ($world:ident, $seat:expr, $network:expr, |$process:ident| $replica:expr) => {{
         let member = &mut $world.members[$seat];
@@ -223,7 +223,7 @@ pub(crate) trait World {
     /// Borrows the world and one member.
     fn at(&mut self, seat: usize) -> (Stage<'_>, Seat<'_>);
 
-    /// For each seat, its standing and its replica if it runs.
+    /// For each seat, its membership status (spare, member, removed and so on), and its replica if it runs.
     fn replicas(&self) -> impl Iterator<Item = (Standing, Option<&Replica>)>;
 
     /// How many members and clients have an address in the network.
@@ -250,7 +250,8 @@ pub(crate) trait World {
     /// The member's directory was lost or replaced: the world drops what it remembers of it.
     fn forget(&mut self, seat: usize);
 
-    /// Adds the present disturbances of a member that only this world knows.
+    /// Adds a member's current disturbances (conditions that can explain a timeout, warning or election), as
+    /// far as they are specific to this kind of world.
     fn add_causes(&self, seat: usize, causes: &mut Causes);
 
     /// Records that something disturbs this member now.

@@ -5,7 +5,8 @@ use crate::chance::nanos;
 use crate::coverage::Rare;
 use crate::faults::Fault;
 
-/// Crashes a member within `within` nanoseconds, if a fault is waiting for the moment that it has reached.
+/// Called when a member reaches `moment`. If a crash is planned for that kind of moment, the member crashes
+/// within `within` nanoseconds.
 pub(super) fn at_moment(world: &mut impl World, seat: usize, moment: Rare, within: u64) {
     let is_staging = world.is_staging();
     let (stage, member) = world.at(seat);
@@ -22,7 +23,8 @@ const AIMED: [Fault; 8] = {
     use Fault::{FailedSync, FullDisk, Kill, Partition, Pause, Reset, SlowDisk, SlowLink};
     [Kill, Pause, Partition, SlowLink, Reset, SlowDisk, FullDisk, FailedSync]
 };
-/// The limit on aimed faults per run. Each causes more protocol steps, which would attract more faults.
+/// The limit on aimed faults per run. Each fault causes more elections and restarts, which would trigger
+/// further faults without end.
 const AIMED_MAX: usize = 4;
 
 /// A member has taken a step of an election, a transfer, a membership change or a start. One of the seed's

@@ -231,8 +231,8 @@ fn begin_rollback(world: &mut impl World, fault: Fault, victim: usize) {
     }
 }
 
-/// Crashes the member, and polls until its peers can tolerate the rollback. Gives up if the member restarts
-/// first.
+/// Prepares to roll a member's data directory back to an older copy: crashes the member, and polls until its
+/// peers can tolerate that loss of data. Gives up if the member restarts first.
 pub(super) fn on_rollback(world: &mut impl World, mut rollback: Box<Rollback>) -> Verdict {
     let (seat, may_roll_back) = (rollback.seat, world.can_roll_back(rollback.seat));
     let others = world.replicas().enumerate();

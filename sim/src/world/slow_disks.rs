@@ -77,8 +77,8 @@ impl Scene {
         Some(Self { writer: leader, term, last, v2_index, deadline })
     }
 
-    /// Whether a write has committed: the v2 index has risen, or more entries are committed than one empty
-    /// entry per new term.
+    /// Whether a write has committed. That is so if the v2 index has risen, or if the commit index has risen
+    /// by more than the number of new terms, whose leaders each append one empty entry.
     ///
     /// A term without a leader has no empty entry, so the count alone can miss a single write.
     fn has_committed(&self, world: &impl World) -> bool {

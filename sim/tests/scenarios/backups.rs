@@ -1,4 +1,5 @@
-//! Continuous backup on a target that runs full, and restores by the advice of a refusal.
+//! Tests of continuous backup, including a backup target that fills up, damaged full backups, and restores to
+//! the points that a refused restore suggests.
 
 use quorra_net::proto::admin::BackupRequest;
 use quorra_net::proto::{AuthUserAddRequest, LeaseGrantRequest};
@@ -53,7 +54,7 @@ fn the_next_leader_takes_the_full_backup_for_a_new_key() {
     s.until("a full backup has the new key", |s| s.has_full_backup_with_newest_key());
 }
 
-/// Damages the newest full backup. The cluster must store exactly one more.
+/// Damages the newest full backup, and checks that the cluster uploads exactly one replacement.
 fn expect_one_replacement(s: &mut Scenario) {
     let damaged = s.full_backup_time();
     s.damage_full_backup();
@@ -70,7 +71,8 @@ fn a_damaged_full_backup_is_replaced_once_while_the_clock_stands_still() {
     s.freeze_clock(0);
     s.start_all();
     s.wait(seconds(10));
-    // The second replacement has the same index and time as the first, and so the same name.
+    // With a frozen clock and no writes, the second replacement has the same index and time as the first, and
+    // so the same file name.
     expect_one_replacement(&mut s);
     expect_one_replacement(&mut s);
 }
@@ -82,7 +84,8 @@ fn a_damaged_full_backup_after_the_end_of_the_log_is_replaced() {
     s.start_all();
     s.put(0, "key", "value");
     s.expect_backup();
-    // The empty entry of the next leader is not worth an upload of the log.
+    // Force an election. The new leader's empty entry does not trigger an upload of the log, so the next full
+    // backup has a higher index than the end of the backed-up log.
     let old = s.leader();
     s.kill(old);
     s.wait(seconds(5));

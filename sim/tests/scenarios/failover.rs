@@ -1,4 +1,5 @@
-//! Clients do not notice a change of leader, and the leadership comes to rest in the right place.
+//! Tests that writes survive a change of leader, and that leadership settles on the best member by
+//! connectivity, latency and priority.
 
 use std::time::Duration;
 

@@ -1,11 +1,12 @@
-//! Members that reach each other never serve as two clusters.
+//! Tests that members which can reach each other never serve clients as two diverged clusters, for example
+//! after a wipe or `--force-new-cluster`.
 
 use quorra_core::format::Level;
 use quorra_sim::scenario::{Flag, Scenario};
 
 use crate::seconds;
 
-/// Two of three members are lost, and the first one is forced.
+/// Kills all three members, restarts member 0 alone with `--force-new-cluster`, and writes to it.
 pub(crate) fn forced() -> Scenario {
     let mut s = Scenario::start(3);
     s.put(0, "key", "old");
@@ -55,7 +56,8 @@ fn members_that_a_forced_start_has_removed_serve_nothing() {
     s.expect(0, "key", "forced");
 }
 
-/// The first member is forced while its disk has this fault. Its former peers return, and it loses power.
+/// Starts member 0 with `--force-new-cluster` while its disk has `fault`. Then its former peers return, and
+/// member 0 loses power and restarts without the flag.
 fn forced_and_interrupted(fault: fn(&mut Scenario, usize)) -> Scenario {
     let mut s = Scenario::start(3);
     s.put(0, "key", "old");
@@ -115,7 +117,8 @@ pub(crate) fn a_wiped_quorum_waits_for_the_member_with_the_data() {
     (0..2).for_each(|at| s.expect_unavailable(at));
 }
 
-/// Two members were wiped, and have taken one write. The third returns with two, of which one is in v2.
+/// Members 0 and 1 are wiped, bootstrap again and accept one write. Member 2 then returns with the old
+/// cluster's two writes (one v2, one v3). It has more writes, so the other two stop serving.
 fn wiped_quorum(has_peer_secret: bool) -> Scenario {
     let mut s = Scenario::new(3);
     s.knobs().has_peer_secret = has_peer_secret;

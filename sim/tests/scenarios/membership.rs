@@ -60,7 +60,8 @@ fn a_new_member_with_a_snapshot_and_an_empty_wal_skips_no_entry() {
     let mut s = Scenario::new(3);
     (s.knobs().checkpoint_log_bytes, s.knobs().entries_kept) = (4_000, [0; 2]);
     s.start_all();
-    // A power cut may keep the unsynced record, so several members try.
+    // The test needs the power cut to lose the new member's unsynced WAL record. That is random, so repeat it
+    // with several members.
     for at in 3..7 {
         s.add_learner(at);
         s.put(0, "large", &"x".repeat(10_000));
@@ -75,7 +76,8 @@ fn a_new_member_with_a_snapshot_and_an_empty_wal_skips_no_entry() {
     }
 }
 
-/// The log begins with a configuration in which the first initial member is the only voter.
+/// The first log entries add the initial members one by one. So a late member that has only the first entry
+/// may appear to be the only voter, and must not start an election.
 #[test]
 fn an_initial_member_that_joins_late_does_not_depose_the_leader() {
     for late in 0..3 {

@@ -1,4 +1,5 @@
-//! A cluster with another ID stops no cluster, and leaves no trace.
+//! Tests with a "neighbor": an unrelated cluster, with another cluster ID, at a member's address. It must not
+//! stop a cluster that is in use, or have any effect once it is gone.
 
 use quorra_sim::scenario::{Flag, Scenario};
 

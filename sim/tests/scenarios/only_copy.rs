@@ -1,4 +1,9 @@
-//! A quorum starts from older copies of its data directories, and the third member has the newer writes.
+//! Tests in which two members (m0 and m1) restart from older copies of their data directories, so that the
+//! third (m2) has the only copy of the newer writes.
+//!
+//! Before m2 installs their snapshot, it must set its state aside: save it to a file from which the writes
+//! can be recovered. With the older data format of level 3, a member cannot always tell whether a snapshot
+//! lacks its writes, and then saves a "precautionary" copy.
 
 use quorra_core::format::Level;
 use quorra_core::replica::Replica;
@@ -16,13 +21,14 @@ fn started(version: Level) -> Scenario {
     s
 }
 
-/// Afterwards the leader can only send a snapshot.
+/// Writes until the leader has discarded its older entries, so that a lagging member needs a snapshot.
 fn outgrow_log(s: &mut Scenario) {
     (0..5).for_each(|_| _ = s.put(0, "large", &"x".repeat(10_000)));
     s.wait(seconds(10));
 }
 
-/// Loses what `write` commits on m0 and m1. Returns what m2 sets aside before it installs their snapshot.
+/// Runs `write`, and then rolls m0 and m1 back to before it. Returns the state that m2 sets aside before it
+/// installs their snapshot.
 fn kept_after_losing(version: Level, write: impl FnOnce(&mut Scenario)) -> State {
     let mut s = started(version);
     let copies = [s.copy_directory(0), s.copy_directory(1)];
@@ -67,7 +73,8 @@ fn conflict_on_a_full_disk(version: Level) -> Scenario {
     s.isolate(2);
     s.restart(2);
     s.wait(seconds(2));
-    // The write of the new term must not fail first.
+    // Hang the WAL. Otherwise persisting the leader's new term would fail on the full disk before m2 tries to
+    // record the conflict.
     s.hang_wal(2);
     s.use_copy_on_write(2);
     s.fill_disk(2);
@@ -78,7 +85,8 @@ fn conflict_on_a_full_disk(version: Level) -> Scenario {
     s
 }
 
-/// Without a record of the conflict, m2 would make only a precautionary copy, which later ones replace.
+/// If m2 exited without recording that the leader lacks its write, it would save its state only as a
+/// precautionary copy after the restart. A later precautionary copy could replace that one.
 #[test]
 fn a_member_with_the_only_copy_exits_only_after_it_has_recorded_that() {
     let mut s = conflict_on_a_full_disk(Level::Three);
@@ -128,7 +136,8 @@ fn precautionary_copies_never_hold_up_a_member() {
     for round in ["1", "2", "3", "4"] {
         s.kill(2);
         s.restart(1);
-        // A small state makes the next checkpoint due soon.
+        // Compact to keep the state small. Members then take their next Raft snapshot, and discard their log,
+        // sooner.
         let request = CompactionRequest { revision: s.put(1, "round", round), physical: true };
         s.call::<()>(1, "etcdserverpb.KV/Compact", &request).expect("it compacts");
         let missed = s.replica(1).map(|it| it.raft().last().index);
@@ -139,7 +148,7 @@ fn precautionary_copies_never_hold_up_a_member() {
         s.restart(2);
         s.expect(2, "round", round);
         assert!(s.set_aside_state(2).is_some());
-        // It reads its new snapshot back, and notes its copy.
+        // Give m2 time to read its new snapshot back from disk, and to record its precautionary copy.
         s.wait(seconds(2));
     }
 }

@@ -1,4 +1,5 @@
-//! Shows that scenarios fail without their fix.
+//! Checks that the regression scenarios detect their bugs: each must fail when its bug is deliberately
+//! switched on ("planted").
 
 use std::process::Command;
 
@@ -21,7 +22,7 @@ const CAUGHT: &[(Bug, fn())] = &[
     (Bug::SilenceMeansNew, histories::a_wiped_quorum_waits_for_the_member_with_the_data),
 ];
 
-/// A planted bug affects the whole process, so this test starts one in which it runs alone.
+/// A planted bug affects the whole process, so this test runs itself alone in a child process.
 #[test]
 #[ignore = "it runs the scenarios a second time"]
 fn each_scenario_fails_with_its_bug() {

@@ -1,4 +1,5 @@
-//! A restored member serves its snapshot, and nothing of the history that it replaces.
+//! Tests that a restored member serves the data of its snapshot, and no other data of the cluster that the
+//! restore replaces.
 
 use bytes::Bytes;
 use quorra_core::format::Level;

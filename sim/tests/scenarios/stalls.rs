@@ -16,7 +16,8 @@ const LOCK: &str = "v3lockpb.Lock/Lock";
 const FAULTS: [fn(&mut Scenario, usize); 2] = [Scenario::isolate, Scenario::hang_disk];
 const FOREVER: Duration = seconds(1_000);
 
-/// A cluster whose members have reported to each other, with the leader first.
+/// Starts three members, and waits until they have exchanged status reports. Also returns their machine
+/// numbers, with the leader's first.
 fn three() -> (Scenario, [usize; 3]) {
     let mut s = Scenario::start(3);
     s.wait(seconds(4));
@@ -60,7 +61,8 @@ fn unlock(s: &mut Scenario, at: usize, key: &'static str) {
 #[test]
 fn a_client_with_all_endpoints_does_not_notice_an_impaired_member() {
     for (fault, victim) in FAULTS.into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
-        // The shorter faults end while forwarded writes can still arrive.
+        // The shorter durations test a fault that ends while writes forwarded to the leader are still in
+        // flight.
         for lasts in [2, 4, 12] {
             let (mut s, all) = three();
             s.expect_unnoticed(&all, seconds(lasts), |s| fault(s, all[victim]));
@@ -176,7 +178,7 @@ fn a_keep_alive_leaves_a_member_that_is_cut_off_but_not_a_hung_one() {
 
 #[test]
 fn a_login_leaves_a_stalled_member() {
-    // The login arrives before and after the member notices its stall.
+    // The login arrives either before (1 s) or after (5 s) the member notices that its disk hangs.
     for delay in [1, 5] {
         let (mut s, [leader, sick, _]) = three();
         let mut client = s.go_client(&[sick, leader]);
@@ -186,7 +188,8 @@ fn a_login_leaves_a_stalled_member() {
         let login = AuthenticateRequest { name: "user".into(), password: "secret".into() };
         s.go_call(&mut client, "etcdserverpb.Auth/Authenticate", &login, FOREVER);
         s.drive(&mut client, seconds(6));
-        // Even this response needs a current state, so it comes from the second endpoint.
+        // Even the error "authentication is not enabled" needs an up-to-date state. The stalled member cannot
+        // return it, so the client must have retried at the leader.
         let call = &client.calls[0];
         let Some((_, Err(Failure::Refused(status)))) = &call.end else { panic!("{call:?}") };
         assert!(status.message.ends_with("authentication is not enabled"), "{call:?}");
@@ -225,7 +228,8 @@ fn a_waiting_lock_ends_or_is_given_up_and_its_repetition_keeps_the_key() {
 
 #[test]
 fn a_late_cleanup_deletes_an_abandoned_key_but_not_an_adopted_one() {
-    // The client gives up before and after the member notices that it is cut off.
+    // The client cancels its call either before (0.2 s) or after (3.5 s) the member notices that it is cut
+    // off.
     for (tenths, repeats) in [(2, true), (2, false), (35, true), (35, false)] {
         let (mut s, [leader, lonely, _]) = three();
         let [holder, waiter, last] = [1, 2, 3].map(|id| session(&mut s, leader, id));

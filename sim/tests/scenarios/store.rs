@@ -73,7 +73,8 @@ fn a_compaction_does_not_overtake_a_transaction_with_a_long_comparison() {
     let txn = TxnRequest { compare: vec![compare], success, failure: Vec::new() };
     let sent = s.send(0, "etcdserverpb.KV/Txn", &txn);
     s.wait(seconds(1) / 200);
-    // The comparison fails from here on, so no state has both its success and the compaction.
+    // This put makes the comparison false before the compaction. So a transaction whose comparison succeeds
+    // is ordered before both, and its read must not fail as compacted.
     s.put(0, "k0", "");
     let compact = CompactionRequest { revision: revision + 1, physical: true };
     s.call::<()>(0, "etcdserverpb.KV/Compact", &compact).expect("it is compacted");

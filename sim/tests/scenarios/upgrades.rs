@@ -1,4 +1,4 @@
-//! Format levels.
+//! Tests of when an upgraded cluster raises its format level, the version of the data formats that it uses.
 
 use quorra_core::format::Level;
 use quorra_sim::scenario::{Flag, Scenario};

@@ -1,7 +1,7 @@
-//! When a follower may give up its leader.
+//! Checks that a follower does not abandon its leader too early.
 //!
-//! For an election timeout after it has heard the leader, it neither campaigns nor votes. That ends early only
-//! if the leader exits, is removed or transfers leadership, or a later term has begun.
+//! For an election timeout after a message from the leader, the follower must neither campaign nor vote. This
+//! period ends early only if the leader exits, is removed or transfers leadership, or a later term has begun.
 
 use std::collections::BTreeSet;
 

@@ -37,7 +37,7 @@ pub(super) struct Reads {
     forwarded: BTreeMap<Forwarded, u64>,
     /// When this member sent each of its `ReadIndex` requests.
     sent: BTreeMap<ReadContext, u64>,
-    /// When it first sent each round of heartbeats.
+    /// The turn in which this member first sent each round of heartbeats.
     rounds: BTreeMap<(Term, u64), u64>,
     /// The term and the turn of the newest round that each peer has acknowledged.
     acknowledged: BTreeMap<MemberId, (Term, u64)>,

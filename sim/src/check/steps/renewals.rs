@@ -1,7 +1,8 @@
-//! When a leader may acknowledge a keep-alive, and what it may do with that lease afterwards.
+//! Checks when a leader acknowledges a lease keep-alive, and how it treats that lease afterwards.
 //!
-//! Its log must hold nothing that would let the next leader end the lease sooner. For the rest of its term,
-//! it must not expire, checkpoint or report the lease with less time than it has promised.
+//! The acknowledgement promises the client a full TTL. So the leader's log must hold no entry that would let
+//! the next leader expire the lease sooner. For the rest of its term, the leader must not expire the lease
+//! early, nor report or checkpoint (write to the log) less remaining time than it has promised.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
