@@ -23,8 +23,8 @@ impl Instant {
 
     /// When a periodic timer that has fired now is due again: after `period`, or up to an eighth sooner.
     ///
-    /// The timer thus moves to a multiple of its period and stays there, so that all periodic timers of a
-    /// member share their wake-ups and their writes to each peer.
+    /// Firing early lets the timer drift to a multiple of its period and stay there. All periodic timers of a
+    /// member then fire together, and share their wake-ups and their writes to each peer.
     #[must_use]
     pub fn next_period(self, period: Duration) -> Self {
         let Self(nanos) = Self(0) + period;

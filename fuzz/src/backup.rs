@@ -1,4 +1,4 @@
-//! The names and contents of the files in a backup target.
+//! Fuzzes the parsing of the file names and contents in a backup target (`--backup-to`).
 
 use bytes::Bytes;
 use crc32c::crc32c;
@@ -20,13 +20,13 @@ impl Source for File<'_> {
     }
 }
 
-/// The input is a list of names, one on each line, then an empty line, and then the content of every
-/// file. That is also tried with valid checksums.
+/// The input is a list of file names, one per line, then an empty line, and then the content that all the
+/// files share. The content is verified as it is, and again with corrected checksums.
 pub fn run(bytes: &[u8]) {
     let _intact = intact_pieces(bytes);
 }
 
-/// Like `run`, but returns how many pieces are intact.
+/// Like `run`, but returns how many of the named backup files (*pieces*) pass verification.
 #[must_use]
 pub fn intact_pieces(bytes: &[u8]) -> usize {
     let end = bytes.windows(2).position(|pair| pair == b"\n\n").map_or(bytes.len(), |at| at + 2);

@@ -18,8 +18,11 @@ static KEY: LazyLock<KeyPair> = LazyLock::new(|| {
     KeyPair::try_from(pkcs8).expect("a valid key")
 });
 
-/// Verifies the blocks as a chain, twice: first each block is a whole certificate, then only the to-be-signed
-/// part, which gets a valid signature. The last certificate is trusted.
+/// Splits the input into length-prefixed blocks, and verifies them as a chain whose last certificate is
+/// trusted.
+///
+/// This is done twice: first each block is a whole certificate, then only the to-be-signed part, which gets a
+/// valid signature.
 pub fn run(bytes: &[u8]) {
     let blocks = pieces::blocks(bytes).into_iter().take(CHAIN_MAX).map(Vec::from);
     let _accepted = accepts_chain(&Vec::from_iter(blocks), NOW);

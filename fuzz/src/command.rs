@@ -11,11 +11,14 @@ use quorra_core::time::WallTime;
 
 use crate::pieces;
 
-/// Tiny slices, so that even small operations take several.
+/// How many keys the store visits in one step of its work. It is tiny, so that even small operations take
+/// several steps.
 const SLICE_KEYS: usize = 3;
 
-/// Treats each block as a command. One that decodes must survive an encoding round trip, and keep the state's
-/// invariants when applied. The final state must survive a checkpoint round trip.
+/// Treats each length-prefixed block of the input as a command.
+///
+/// A command that decodes must survive an encoding round trip, and keep the state's invariants when applied.
+/// The final state must survive a round trip through a checkpoint (a Raft snapshot).
 pub fn run(bytes: &[u8]) {
     let mut state = State::new(SLICE_KEYS);
     for (index, payload) in (1..).map(Index).zip(pieces::blocks(bytes)) {

@@ -10,7 +10,7 @@ use quorra_core::wal::Found;
 #[derive(Default)]
 pub(crate) struct Disk {
     files: BTreeMap<File, Vec<u8>>,
-    /// Files that are not published yet. A restart does not see them.
+    /// Files that still have their temporary name. A restart does not see them.
     temporary: BTreeMap<File, Vec<u8>>,
 }
 

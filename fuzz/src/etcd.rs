@@ -16,7 +16,8 @@ pub fn run(bytes: &[u8]) {
     let _refused = check(&file(bytes));
 }
 
-/// Builds a file with valid meta pages. Each block becomes a page, padded with zeros.
+/// Builds a bbolt file with valid meta pages. Each length-prefixed block of the input becomes a page, padded
+/// with zeros.
 fn file(blocks: Bytes) -> Bytes {
     let (mut reader, mut pages) = (Reader::new(blocks), Vec::new());
     while let Ok(page) = reader.block() {

@@ -1,4 +1,4 @@
-//! The reader of etcd's WAL, which a takeover uses.
+//! Fuzzes the reader of etcd's WAL, which Quorra uses when it takes over an etcd data directory.
 
 use crc32c::crc32c_append;
 use quorra::restore::etcd::fuzzing::committed_entries;
@@ -21,7 +21,8 @@ pub fn run(bytes: &[u8]) {
     }
 }
 
-/// Each block is the type of a record and its content. They get frames and valid checksums.
+/// Builds a segment with valid framing and checksums. Each length-prefixed block of the input gives the type
+/// and the content of one record.
 #[must_use]
 pub fn segment(blocks: &[u8]) -> Vec<u8> {
     let (mut segment, mut checksum) = (Vec::new(), 0);

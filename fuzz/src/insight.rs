@@ -12,7 +12,7 @@ const CLIENT: ConnectionId = ConnectionId(0);
 /// Keeps a request within one HTTP/2 frame.
 const REQUEST_BYTES_MAX: usize = 8 << 10;
 
-/// The keys are `/a/b`, `/a/c:d` and three bytes 0xff.
+/// The requests that create the key history. Their base64 keys are `/a/b`, `/a/c:d` and three bytes 0xff.
 const PAST: [(&str, &str); 8] = [
     ("/v3/kv/put", r#"{"key":"L2EvYg==","value":"b25l"}"#),
     ("/v3/kv/put", r#"{"key":"L2EvYg==","value":"dHdv"}"#),

@@ -41,7 +41,8 @@ pub mod v2;
 /// A fuzz target. It is deterministic, and must return for every input.
 pub type Target = fn(&[u8]);
 
-/// The targets by the names of their corpora. The canary is not among them: it must fail.
+/// The targets by the names of their corpora. The target `canary` is left out, because it has a deliberate
+/// bug and must fail.
 pub const TARGETS: [(&str, Target); 15] = [
     ("answer", answer::run),
     ("checkpoint", checkpoint::run),
@@ -60,8 +61,8 @@ pub const TARGETS: [(&str, Target); 15] = [
     ("v2", v2::run),
 ];
 
-/// Further targets, most of them for what only the production driver reads: certificates, handshakes and
-/// foreign files.
+/// Further targets, mostly for input that only the real server's I/O layer (the *driver*) reads:
+/// certificates, handshakes and foreign files.
 pub const DRIVER_TARGETS: &[(&str, Target)] = &[
     ("backup", backup::run),
     ("certificates", certificates::run),

@@ -10,8 +10,10 @@ const SEGMENT_BYTES: u64 = 4 << 10;
 /// The sequence of the first segment.
 const FIRST: u64 = 1;
 
-/// Treats each block as a segment, as it is and again with corrected checksums. Recovery must fail cleanly,
-/// or return consecutive entries after the checkpoint and a usable writer.
+/// Treats each length-prefixed block of the input as a segment, as it is and again with corrected checksums.
+///
+/// Recovery must fail cleanly, or return a usable writer and consecutive entries after the checkpoint (Raft
+/// snapshot).
 pub fn run(bytes: &[u8]) {
     let segments = pieces::blocks(bytes);
     let sealed = wal::reseal(FIRST, &segments);

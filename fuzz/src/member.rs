@@ -1,4 +1,7 @@
 //! An in-memory single-member cluster: a host, its connections, and a disk that completes I/O at once.
+//!
+//! The *host* is the whole server without I/O, and its *replica* is Raft with the WAL and the stores. This
+//! module stands in for the *driver*, which does the host's I/O.
 
 use std::collections::BTreeMap;
 

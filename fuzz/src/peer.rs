@@ -48,8 +48,10 @@ fn messages(bytes: &[u8]) {
     }
 }
 
-/// Feeds the input to a peer connection, and returns a transcript of the resulting orders and output. `keyed`
-/// says whether the member knows the cluster key.
+/// Feeds the input to a peer connection. Returns a transcript of the output and of the *orders*: the actions
+/// that `Links` requests, such as opening a connection.
+///
+/// `keyed` says whether the member knows the cluster key, which authenticates peers.
 fn heard(pieces: &[&[u8]], incoming: bool, keyed: bool) -> String {
     let mut links = Links::new(ME, Incarnation(1), 7);
     links.set_members(NOW, &membership());

@@ -14,7 +14,7 @@ pub(crate) fn seed(bytes: &[u8]) -> u64 {
 /// The bytes in pieces as a network might deliver them; none is empty.
 pub(crate) fn split(bytes: &[u8]) -> Vec<&[u8]> {
     let mut random = Random::new(seed(bytes));
-    // Mostly single bytes in one run, mostly large pieces in another.
+    // Vary the maximum piece size, so that some inputs arrive byte by byte and others in large pieces.
     let most = 1 << random.below(8);
     let (mut pieces, mut rest) = (Vec::new(), bytes);
     while !rest.is_empty() {

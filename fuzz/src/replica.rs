@@ -23,8 +23,10 @@ const PEERS: [MemberId; 2] = [MemberId(2), MemberId(3)];
 /// The replica must become idle within this many event-loop iterations.
 const TURNS_MAX: usize = 10_000;
 
-/// Treats each block as an event, whose kind is its first byte. The replica's invariants must hold
-/// throughout, and a restart from the durable data must recover a state that it really had.
+/// Treats each length-prefixed block of the input as an event, whose kind is its first byte.
+///
+/// The replica's invariants must hold throughout, and a restart from the durable data must recover a state
+/// that it really had.
 pub fn run(bytes: &[u8]) {
     let mut world = World::new();
     for block in pieces::blocks(bytes) {

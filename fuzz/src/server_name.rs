@@ -7,7 +7,8 @@ use crate::pieces;
 const HEADER_BYTES: usize = 5;
 const RECORD_BYTES_MAX: usize = HEADER_BYTES + (1 << 14);
 
-/// The bytes are TLS records. The transcript hash must get each changed one as it was sent.
+/// Treats the input as TLS records. If the filter changes a record, the handshake's transcript hash must
+/// still get the original bytes, because the client has hashed those.
 pub fn run(bytes: &[u8]) {
     let passed = passed_records(&[bytes]);
     assert_eq!(passed_records(&pieces::split(bytes)), passed, "any split gives the same bytes");

@@ -20,7 +20,7 @@ pub(super) struct Covered {
     candidates: VecDeque<u64>,
     identity: Option<Identity>,
     is_asked: bool,
-    /// The segments before which the checkpoint covers everything, so recovery could begin at any of them.
+    /// The segments at which recovery could begin, because the checkpoint covers everything before them.
     starts: Vec<u64>,
 }
 

@@ -432,7 +432,7 @@ impl Recovery {
         self.listed.first().is_some_and(|first| *first > 1)
     }
 
-    /// Whether this is where the oldest record must be.
+    /// Whether the cursor is at the first record of the oldest segment.
     fn is_first(&self, cursor: &Cursor) -> bool {
         self.listed.first() == Some(&cursor.segment) && cursor.offset == SEGMENT_HEADER
     }

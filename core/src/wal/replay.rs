@@ -23,7 +23,7 @@ pub(super) struct Replay {
     checkpoint: Position,
     hard_state: HardState,
     base: Position,
-    /// Entries up to here are not in the log.
+    /// Entries up to and including this index precede the start of the log.
     floor: Index,
     last: Position,
     /// The newest entry that was ever read, overwritten or not.

@@ -33,7 +33,8 @@ pub(crate) struct Scan {
     released: Position,
     /// The entries not yet known to be committed. They follow `released` without a gap.
     pub(crate) held: VecDeque<Entry>,
-    /// The log's entry at the checkpoint's index has another term, so its later entries are void.
+    /// The log's entry at the checkpoint's index has a different term than the checkpoint, so the entries
+    /// after it must be discarded.
     is_astray: bool,
     base: Position,
     /// The number and the checksum of the last intact header.

@@ -281,8 +281,10 @@ impl Segments {
         self.held.iter_mut().for_each(|segment| segment.highest = Index(0));
     }
 
-    /// Removes the oldest segment if it has no entry above `keep_from` and the next segment holds a
-    /// durable record, which preserves the term, vote and base.
+    /// Removes the oldest segment if it has no entry above `keep_from` and the next segment holds a durable
+    /// record.
+    ///
+    /// Every record repeats the term, the vote and the position of the last log reset, so these survive.
     pub(super) fn cut_one(&mut self, keep_from: Index, durable: u64) -> Option<u64> {
         let (oldest, follower) = (self.held.front()?, self.held.get(1)?);
         let removable = oldest.highest <= keep_from && follower.first_record <= durable;

@@ -77,7 +77,7 @@ pub(super) struct Newest {
     pub(super) last_index: Index,
     /// The next record must say that the log was reset to `base`.
     pub(super) reset: bool,
-    /// The newest record says that everything before it is durable, and holds nothing itself.
+    /// The newest record is an empty one whose header proves that all earlier records are durable.
     pub(super) closed: bool,
     pub(super) commit_index: Index,
 }

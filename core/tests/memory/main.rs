@@ -11,9 +11,11 @@ use quorra_core::store::State;
 use quorra_core::store::checkpoint::{Loader, Verifier};
 use quorra_core::store::v3::{Filter, Interval};
 
-/// What does not grow with the data: the buffers of a slice, and v2's event history.
+/// The memory that does not grow with the data: the buffers for one step of long work, and v2's event
+/// history.
 const FIXED_BYTES: i64 = 512 << 10;
-/// Large records also have two blocks that are being filled, and one that is being emptied.
+/// The extra allowance for large records, which share blocks of memory: two blocks that are being filled, and
+/// one that is being emptied.
 const BLOCKS_BYTES: i64 = 6 << 20;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -31,7 +33,8 @@ impl Counted {
         result.expect("the work has run")
     }
 
-    /// Verifies a checkpoint beside the state, and loads it as a new process would.
+    /// Verifies a checkpoint (a Raft snapshot) while the state is still in memory, and then loads it as a new
+    /// process would.
     fn checkpoint_and_restart(&mut self, state: &mut State) {
         let writer = state.begin_checkpoint(Position::default()).expect("nothing is under way");
         let mut writer = writer.in_chunks_of(64 << 10);
@@ -85,7 +88,8 @@ fn a_cleanup_stays_within_its_reserve_and_frees_what_was_deleted() {
             counted.checkpoint_and_restart(&mut state);
             assert!(counted.peak <= admitted + fixed, "{data:?}: {counted:?} of {admitted}");
 
-            // A member at its limit trims v2's events, and admits writes again after 5% were freed.
+            // A member at its memory limit trims v2's event history, and accepts writes again once 5% of the
+            // memory is freed. The deletion must free at least that much.
             counted.run(|| state.v2_mut().forget_events(0));
             let used = counted.now + state.cleanup_bytes().cast_signed();
             assert!(used < admitted / 100 * 95, "{data:?}: {used} of {admitted}");

@@ -211,7 +211,8 @@ impl Cluster {
         self.perform(member, out);
         let node = &self.nodes[&member];
         let raft = node.raft.as_ref().expect("it is up");
-        // The log's base in memory may be ahead of the base on disk, but never behind it.
+        // The log's base (the position before its first entry) may be further ahead in memory than on disk,
+        // but never behind.
         self.witness.judge(member, raft, node.disk.base);
     }
 
@@ -329,7 +330,7 @@ impl Cluster {
         self.give(member, |raft, _, _| raft.compacted(base));
     }
 
-    /// Puts the newest checkpoint of `from` on the wire, in one chunk.
+    /// Sends the newest checkpoint (Raft snapshot) of `from` to `to`, in one chunk.
     pub(crate) fn send_snapshot(&mut self, from: MemberId, to: MemberId) {
         let node = &self.nodes[&from];
         let base = node.disk.base;

@@ -9,7 +9,7 @@ use crate::cluster::{Cluster, parse_configuration};
 
 const LEADER: MemberId = MemberId(1);
 
-/// Each entry counts for 100 bytes.
+/// Commits `entries` entries, each of which counts as 100 bytes of memory, including its overhead.
 fn write(cluster: &mut Cluster, entries: usize) {
     for _ in 0..entries {
         cluster.give(LEADER, |raft, _, _| {

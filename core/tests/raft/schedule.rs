@@ -20,7 +20,7 @@ fn perform(cluster: &mut Cluster, choice: u64) {
     let pick = |random: &mut Random| members[random.below(members.len() as u64) as usize];
     let (member, other) = (pick(&mut random), pick(&mut random));
     match random.below(100) {
-        // Without this, few runs get through more than one change of the members.
+        // Let the cluster settle now and then. Otherwise few runs complete more than one membership change.
         0 => cluster.stabilize(),
         1..40 => deliver_one(cluster, &mut random),
         40..55 => {
@@ -111,7 +111,7 @@ fn change(cluster: &mut Cluster, member: MemberId, random: &mut Random) {
     }
 }
 
-/// A leader sends its newest checkpoint whether it was asked or not.
+/// Makes a leader send its newest checkpoint (Raft snapshot), whether or not its Raft has requested that.
 fn serve_snapshot(cluster: &mut Cluster, member: MemberId, other: MemberId) {
     let raft = cluster.nodes[&member].raft.as_ref().expect("it is up");
     let has_any = cluster.nodes[&member].disk.base.index > Index(0);

@@ -49,7 +49,7 @@ fn scripts() {
     assert!(failed.is_empty(), "UPDATE_SCRIPTS=1 accepts new traces\n{}", failed.join("\n"));
 }
 
-/// Runs a script and prints it again, with the traces as they are.
+/// Runs a script, and returns its text with the actual traces in place of the expected ones.
 fn run(script: &str) -> String {
     let mut cluster = None;
     let mut result = String::new();

@@ -1,4 +1,6 @@
 //! What members must agree on besides their logs: the cluster time and the applied state.
+//!
+//! The *cluster time* is the timestamp that leaders put in log entries, by which v2 keys expire.
 
 use quorra_core::disk::File;
 use quorra_core::identity::MemberId;
@@ -95,8 +97,10 @@ fn a_member_whose_state_went_wrong_heals() {
     }
 }
 
-/// The outvoted member may be the only one that is right. It is replaced only after its state is set
-/// aside, and at the limit of such states it waits for the operator.
+/// A member whose state differs from the quorum's may be the only one that is right. So its state is *set
+/// aside* (saved on disk) before a snapshot replaces it.
+///
+/// A member that already has the maximum number of saved states waits for the operator.
 #[test]
 fn an_outvoted_state_is_set_aside_before_it_is_replaced() {
     let victim = MemberId(3);

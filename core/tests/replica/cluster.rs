@@ -26,16 +26,18 @@ pub(crate) struct Node {
     pub(crate) spoils: bool,
     /// The disk is full, except for the space that the replica has reserved.
     pub(crate) is_full: bool,
-    /// The disk has no space for a snapshot while it holds a state that was set aside.
+    /// The disk has no space for a snapshot while it holds a state that was *set aside*: saved for the
+    /// operator before a repair replaces it.
     pub(crate) is_tight: bool,
     /// How long its disk takes, and the writes in progress with the time of their completion.
     pub(crate) disk_latency: Duration,
     syncing: VecDeque<(Instant, Lane, Ticket)>,
     /// Reading this file fails at startup.
     pub(crate) unreadable: Option<File>,
-    /// A start ends with `RecoveryError::Empty` before it creates a file.
+    /// Interrupts a start just before it would create a file. The start then returns `RecoveryError::Empty`.
     pub(crate) fails_creation: bool,
-    /// The format level that its binary supports, from its next start on.
+    /// The highest level (version) of the data format that the member's binary supports, from its next start
+    /// on.
     pub(crate) level: Level,
     /// `--upgrade-finalize-after`
     pub(crate) finalize_after: Option<Duration>,

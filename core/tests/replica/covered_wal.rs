@@ -23,7 +23,7 @@ fn only_segments_that_the_checkpoint_covers_are_removed_unread() {
     let mut all_segments = std::collections::BTreeMap::new();
     for n in 0..130 {
         if n == 100 {
-            // No checkpoint may cover the last segments.
+            // Restart with a huge checkpoint threshold, so that no checkpoint covers the last segments.
             cluster.kill(ONE);
             cluster.checkpoint_log_bytes = 1 << 30;
             cluster.start(ONE);

@@ -1,4 +1,7 @@
 //! Disks that corrupt data, lose data, or are full.
+//!
+//! A *checkpoint* is a Raft snapshot on disk. The *mark file* names a recent durable WAL record, so that a
+//! start can detect a WAL that has lost its end.
 
 use quorra_core::disk::File;
 use quorra_core::identity::MemberId;

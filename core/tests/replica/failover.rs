@@ -75,7 +75,8 @@ fn a_late_refusal_of_the_first_copy_does_not_repeat_the_second() {
     let write = cluster.ask(follower, put("a", b""));
     move_leader(&mut cluster, other);
     pass(&mut cluster, SECOND);
-    // The old leader refuses the first copy, and the new one commits the second.
+    // The follower has forwarded the write twice, once to each leader. The old leader refuses its copy, and
+    // the new leader commits the other.
     hold(&mut cluster, move |_, to, message| to == follower && has_entries(message));
     cluster.release();
     pass(&mut cluster, SECOND);

@@ -1,4 +1,5 @@
-//! The time between freeing the old state and having loaded a snapshot.
+//! A follower that installs a snapshot, after it has freed its old state and before it has loaded the new
+//! one.
 
 use quorra_core::replica::{Credential, Failure, Replica, StopReason};
 use quorra_core::store::v3::LeaseId;

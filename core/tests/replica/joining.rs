@@ -87,8 +87,13 @@ fn a_joining_member_serves_nothing_until_its_snapshot_is_in() {
     assert!(replica(&cluster, id).knows_members() && replica(&cluster, id).has_cluster_data());
 }
 
-/// The cluster has no key, like one of version 0.2.0 with a peer secret. Upgraded members would refuse
-/// a member that claims to begin a new history.
+/// A member that joins a restored cluster receives the restored data as a snapshot.
+///
+/// It must not conclude that it was restored itself, or upgraded members would refuse it as the start of a
+/// separate cluster.
+///
+/// The cluster here has no cluster key for authenticating peers, like a cluster of version 0.2.0 with a peer
+/// secret.
 #[test]
 fn a_joining_member_does_not_take_the_first_snapshot_for_its_own_restore() {
     let (first, id) = (MemberId(1), MemberId(9));

@@ -97,7 +97,8 @@ fn a_lease_has_its_whole_time_after_a_change_of_leaders_and_after_a_restart() {
     }
 }
 
-/// The next leader learns only with its own first entry that the grant is committed.
+/// The next leader applies the grant only after its election, when its own first entry commits. It must still
+/// extend the lease by an election timeout, like the leases that it already knew.
 #[test]
 fn a_lease_that_was_just_granted_gets_an_election_timeout_from_the_next_leader() {
     let mut cluster = Cluster::started(1);
@@ -110,7 +111,7 @@ fn a_lease_that_was_just_granted_gets_an_election_timeout_from_the_next_leader()
     assert_eq!(ask(&mut cluster, second, false), None);
 }
 
-/// A cluster whose lease of 20 s has a checkpoint of 8 or 9 s.
+/// A cluster with a lease of 20 s, whose last lease checkpoint has recorded a remaining TTL of 8 or 9 s.
 fn with_checkpoint(size: u64) -> (Cluster, MemberId) {
     let mut cluster = Cluster::new(size);
     cluster.lease_checkpoint_interval = Some(milliseconds(3_000));

@@ -1,4 +1,7 @@
 //! Clusters whose members support different format levels.
+//!
+//! A *format level* is a version of the data format. The cluster raises its level only once all members
+//! support the new one.
 
 use quorra_core::format::Level;
 use quorra_core::history::{Conflict, Root, Stage, Standing};
@@ -44,7 +47,7 @@ fn the_level_is_raised_when_the_last_member_is_upgraded_and_then_stays() {
     upgrade(&mut cluster);
     cluster.wait(|cluster| levels(cluster) == [Level::Two; 3]);
 
-    // Enough to replace the entry by a checkpoint.
+    // Write enough that a checkpoint (a Raft snapshot on disk) replaces the log entry that raised the level.
     for _ in 0..40 {
         cluster.call(MemberId(1), put("key", &[0; 10_000]));
     }
@@ -108,7 +111,7 @@ fn a_new_cluster_rises_when_its_last_founder_starts() {
     let mut cluster = Cluster::new(3);
     (1..=2).for_each(|id| cluster.start(MemberId(id)));
     pass_seconds(&mut cluster, 3);
-    // Enough for a checkpoint.
+    // Write enough to trigger a checkpoint.
     for _ in 0..40 {
         assert!(cluster.call(MemberId(1), put("key", &[0; 10_000])).outcome.is_ok());
     }
@@ -141,7 +144,7 @@ fn any_member_finalizes_once_all_are_upgraded_and_reachable() {
     assert_eq!(cluster.call(MemberId(1), Request::FinalizeUpgrade).outcome.err(), Some(refusal));
     replace_version(&mut cluster, OLD, Level::CURRENT);
     assert_eq!(levels(&cluster), [Level::Two; 3], "a refused request has no later effect");
-    // The member that started last is a follower.
+    // `OLD` has just restarted and is a follower, so this also tests finalizing through a follower.
     for id in [OLD, OLD, MemberId(1)] {
         assert!(cluster.call(id, Request::FinalizeUpgrade).outcome.is_ok());
     }

@@ -17,7 +17,7 @@ fn publish(cluster: &mut Cluster, id: MemberId) {
 /// Two of three members acknowledge a write while the third is down. One of the two then loses its directory
 /// and starts with the third, so no running member has the write.
 ///
-/// Returns the members as (intact, loser, behind).
+/// Returns the member that still has the write, the wiped member, and the lagging member, in that order.
 fn lose_behind_a_write(cluster: &mut Cluster) -> [MemberId; 3] {
     let intact = cluster.leader().expect("it was started");
     let others: Vec<MemberId> = cluster.nodes.keys().copied().filter(|id| *id != intact).collect();
@@ -34,7 +34,7 @@ fn lose_behind_a_write(cluster: &mut Cluster) -> [MemberId; 3] {
     [intact, loser, behind]
 }
 
-/// If the two elected a leader, the acknowledged write would be lost.
+/// If the wiped member and the lagging member elected a leader, the acknowledged write would be lost.
 ///
 /// The lagging member's log shows that the wiped one is not new. Told so, the wiped member neither votes nor
 /// campaigns until it has caught up.
@@ -91,8 +91,11 @@ fn who_is_put_back_in_time_does_not_help_to_outvote_what_it_acknowledged() {
     }
 }
 
-/// A member with a slow disk can learn of its own `Publish` entry before it has stored it. One from its
-/// current incarnation proves no data loss, so it must keep voting, or the election could stall.
+/// A member proposes a `Publish` entry at each start. With a slow disk, it can hear of that entry from a peer
+/// before it has stored it.
+///
+/// An entry from the current start (incarnation) proves no data loss, so the member must keep voting, or the
+/// election could stall.
 #[test]
 fn who_hears_of_its_own_publication_before_it_has_the_entry_votes_on() {
     let mut cluster = Cluster::started(3);
@@ -104,8 +107,8 @@ fn who_hears_of_its_own_publication_before_it_has_the_entry_votes_on() {
     cluster.wait(|cluster| cluster.leader().is_some());
 }
 
-/// If the lagging member cannot detect the loss either, the two continue without the write, which exceeds
-/// what three members tolerate.
+/// If neither the wiped nor the lagging member can detect the loss, they continue without the acknowledged
+/// write. That is two faults, more than a cluster of three tolerates.
 ///
 /// The intact member must then report that and exit, rather than serve different data forever.
 #[test]

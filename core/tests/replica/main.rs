@@ -333,7 +333,8 @@ fn a_damaged_checkpoint_that_the_log_needs_is_named() {
     cluster.start(member);
 }
 
-/// The empty batch that closes an idle WAL also records a commit index.
+/// When a WAL becomes idle, an empty batch is appended to prove that the earlier ones were synced. That batch
+/// also records a commit index.
 ///
 /// That index must not cover an entry that a new leader has replaced only in memory so far, or after a crash
 /// the old entry on disk would count as committed.

@@ -1,4 +1,5 @@
-//! Changes of the membership that are refused, and the last member of a lost cluster.
+//! Membership changes that are refused, and the *forced start* (`--force-new-cluster`) of the last member of
+//! a cluster that has lost quorum.
 
 use quorra_core::identity::MemberId;
 use quorra_core::raft::{self, Index};
@@ -329,8 +330,10 @@ fn a_forced_start_keeps_the_last_acknowledged_write() {
     assert_eq!(put_revision(&cluster.call(last, put("b", b"2"))), revision + 1);
 }
 
-/// The entries of a forced start must carry the cluster time. Otherwise the wall clock takes over, and if
-/// that is behind, no lock expires until it has caught up.
+/// The entries of a forced start must continue the cluster time, the log's clock by which v2 keys expire.
+///
+/// Otherwise the wall clock takes over, and if it is behind the cluster time, no lock expires until it has
+/// caught up.
 #[test]
 fn a_lock_ends_in_time_after_a_forced_start() {
     let mut cluster = Cluster::started(3);

@@ -9,7 +9,8 @@ use super::*;
 const ONE: MemberId = MemberId(1);
 const MEBIBYTE: usize = 1 << 20;
 
-/// A thousand events with a 1 MiB key would retain a gigabyte that no deletion frees.
+/// The v2 event history keeps a thousand events. With a 1 MiB key they would retain a gigabyte that no
+/// deletion frees.
 #[test]
 fn past_events_count_with_their_keys_and_go_when_memory_is_short() {
     let mut cluster = Cluster::started(1);

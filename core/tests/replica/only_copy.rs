@@ -1,4 +1,8 @@
-//! A quorum returns from older copies of its directories, and one member has writes that it lacks.
+//! A quorum restarts from older copies of its data directories, so one member, `KEEPER`, has the only copy of
+//! some writes.
+//!
+//! Before a snapshot replaces `KEEPER`'s state, that state must be *set aside*: saved on disk for the
+//! operator.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +24,8 @@ fn state(cluster: &Cluster) -> &State {
     cluster.nodes[&KEEPER].replica.as_ref().expect("it runs").state()
 }
 
-/// Publishes the member, as a `Host` does after each start.
+/// Proposes the entry that announces the member's name and client URLs, as a real server does after each
+/// start.
 fn publish(cluster: &mut Cluster, id: MemberId) {
     let request = Request::Publish { name: format!("m{id}"), client_urls: Vec::new() };
     assert!(cluster.call(id, request).outcome.is_ok());
@@ -87,7 +92,8 @@ fn newer_note(cluster: &Cluster) -> &[u8] {
     slots.max_by_key(|slot| field(&slot[8..16])).expect("it has two")
 }
 
-/// Whether the mark file has a record number that no WAL reaches, which prevents a rollback.
+/// Whether the mark file, which names a durable WAL record, has a record number that no WAL reaches. An older
+/// release then considers the WAL truncated and refuses to start, which prevents a rollback.
 fn refuses_rollback(cluster: &Cluster) -> bool {
     field(&newer_note(cluster)[16..24]) >= 1 << 62
 }

@@ -27,7 +27,7 @@ fn flags(cluster: u64, member: MemberId, founders: &[u64]) -> Bootstrap {
     Bootstrap { cluster: ClusterId(cluster), member, members }
 }
 
-/// What a first start does to its disk, in order, until it waits for others.
+/// The disk operations of a first start, in order, until the member waits for its peers.
 fn steps_of(first: &Bootstrap) -> Vec<DiskOp> {
     let mut cluster = Cluster::new(1);
     let mut replica = cluster.recover(ME, first.clone()).expect("an empty disk is good");
@@ -106,8 +106,8 @@ fn a_member_goes_by_what_it_began_with() {
     assert!(counts.iter().all(|count| *count > 0), "every kind is met: {counts:?}");
 }
 
-/// The origin file is removed once the member has applied a command of its own, because the log then
-/// supersedes it.
+/// The origin file records how the member first started. It is removed once the member has applied a command
+/// of its own, because the log then supersedes it.
 #[test]
 fn the_record_goes_when_the_log_tells_more() {
     let mut cluster = Cluster::started(1);
@@ -177,8 +177,8 @@ fn an_empty_entry_that_is_not_known_to_be_committed_holds_no_read_back() {
     assert!(value_of(&cluster.call(second, range("k", true))).is_some());
 }
 
-/// Without its checkpoint, the member would start as an empty cluster with the restored ID and no
-/// authentication.
+/// The restored data is in a checkpoint file. If the member started without that file, it would be an empty
+/// cluster with the restored ID and no authentication.
 #[test]
 fn a_restored_member_does_not_start_without_its_checkpoint() {
     let (began, file) = (flags(7, ME, &[1]), File::Checkpoint(1));

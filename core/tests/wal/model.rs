@@ -15,7 +15,7 @@ pub(crate) const SEGMENT_BYTES: u64 = 64 << 10;
 pub(crate) const IDENTITY: Identity =
     Identity { cluster: ClusterId(7), member: MemberId(1), incarnation: Incarnation(1) };
 
-/// Published files, as a restart would find them, and writes that are not synced.
+/// The files that a restart would find, and the writes that are not synced yet.
 #[derive(Clone, Default)]
 pub(crate) struct Disk {
     pub(crate) files: BTreeMap<File, Vec<u8>>,
@@ -24,7 +24,8 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    /// Performs operations of the bulk lane, which are durable at once.
+    /// Performs operations other than appends, such as preallocating or removing segments. They are durable
+    /// at once.
     pub(crate) fn perform(&mut self, operations: Vec<DiskOp>) {
         for operation in operations {
             match operation {
@@ -52,7 +53,7 @@ impl Disk {
         content[offset..offset + bytes.len()].copy_from_slice(bytes);
     }
 
-    /// Performs operations of the WAL lane, without syncing them.
+    /// Performs WAL appends, without syncing them.
     pub(crate) fn submit(&mut self, operations: Vec<DiskOp>) {
         for operation in operations {
             let DiskOp::Write { file, offset, bytes } = operation else {

@@ -104,8 +104,8 @@ impl Drop for Share {
 mod tests {
     use super::*;
 
-    /// If the longest wait decided which connection is closed, a client that requests many old events would
-    /// evict all watchers that are in the middle of reading an event.
+    /// Connections must be ranked by unread bytes, not by how long they have waited. Otherwise a client that
+    /// requests many old events would evict all watchers that are in the middle of reading an event.
     #[test]
     fn who_has_most_left_to_read_goes_first() {
         let backlog = Backlog::default();

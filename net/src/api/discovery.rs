@@ -160,7 +160,8 @@ fn new(request: &Request, view: View<'_>) -> Begun {
     (Outcome::Ask(Box::new(ReplicaRequest::Secret(SECRET_BYTES))), Some(Box::new(exchange)))
 }
 
-/// The token's directory is created with the credentials of the client that requests the token.
+/// Whether a header of `/new` is copied to the request that creates the token's directory. Only the
+/// credentials are, so that the creation is authorized as that client.
 fn is_kept(name: &[u8]) -> bool {
     name.eq_ignore_ascii_case(b"authorization")
 }

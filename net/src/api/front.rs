@@ -109,7 +109,7 @@ impl Service {
             return (Outcome::Respond(refusal), None);
         }
         if request.method == Method::Options && &request.path[..] == b"*" {
-            // Go's server answers it before any handler does.
+            // In etcd, Go's HTTP server responds to `OPTIONS *` before any handler runs.
             return (Outcome::Respond(Response::new(200, Bytes::new())), None);
         }
         if self.http_api.serves(request, view) {

@@ -29,8 +29,8 @@ const UNREADABLE_FOR: Duration = Duration::from_secs(5);
 
 /// Why this member refuses clients, or cannot exchange messages with its leader.
 ///
-/// A linearizable read can succeed all the same: it needs only two kinds of message, and not the peer
-/// connection for large messages.
+/// A linearizable read would not reveal these faults: it needs only two kinds of peer message, and does not
+/// use the separate peer connection for large messages.
 fn serving_fault(view: View<'_>) -> Option<&'static str> {
     if let Some(reason) = super::refusal(view) {
         return Some(reason);
@@ -68,8 +68,11 @@ pub(super) enum Reasons {
     Rarely,
 }
 
-/// `/health`: a member is healthy if its leader can confirm a quorum, and no alarm is active but
-/// the excluded ones. A new member must also be published, because etcd serves nothing before that.
+/// `/health`: a member is healthy if its leader can confirm a quorum, and no alarm is active except those
+/// that the query excludes.
+///
+/// A new member must also have published its name and client URLs through Raft, because etcd serves nothing
+/// before that.
 pub(super) fn begin(request: &Request, reasons: Reasons, view: View<'_>) -> Begun {
     let counts = |name: &str| values(request, "exclude").all(|other| other != name.as_bytes());
     let alarms = view.replica.alarms();

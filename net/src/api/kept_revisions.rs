@@ -1,8 +1,9 @@
 //! The large v3 revisions that watches are receiving.
 //!
-//! A message that has begun can only be completed or fail its stream, so its revision has to outlive a
-//! compaction or a snapshot installation. All watches share one [`KeptRevision`]. Once the store no longer
-//! has its records, they count against a limit, so that stalled clients cannot keep them without bound.
+//! A large revision is sent as one message, a part at a time. Abandoning a partly sent message would fail the
+//! whole stream, so the revision has to outlive a compaction or a snapshot installation. All watches of a
+//! revision share one [`KeptRevision`]. Once the store no longer has its records, they count against a limit,
+//! so that stalled clients cannot keep them without bound.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -16,8 +17,8 @@ use quorra_core::time::{Duration, Instant};
 const GRACE: Duration = Duration::from_secs(60);
 /// The limit on the total size of the revisions that are kept beyond `GRACE`.
 const BYTES_MAX: usize = if cfg!(test) { 1_500_000 } else { 128 << 20 };
-/// How long a revision is kept while the memory limit rejects writes. No size is exempt, because a few
-/// scattered records can keep many pages resident.
+/// The grace period while the member rejects writes at its memory limit. It applies even to small revisions,
+/// because a few scattered records can keep many pages resident.
 const SHORT_GRACE: Duration = Duration::from_secs(10);
 /// How many changes one turn (event-loop iteration) measures, copies or frees. Checking a revision uses up
 /// `VISIT_CHANGES` of them.
@@ -33,10 +34,11 @@ type Key = (i64, u64);
 #[derive(Debug, Default)]
 pub(crate) struct KeptRevisions {
     entries: BTreeMap<Key, Entry>,
-    /// The sum over the entries.
+    /// The sum of `Entry::bytes` over `entries`.
     bytes: usize,
     visited: Key,
-    /// The entry whose copy the last turn did not complete. The next turn continues it.
+    /// The entry whose records the last turn did not finish copying out of the store's shared memory blocks.
+    /// The next turn continues with it.
     copying: Option<Key>,
     /// Dropped revisions, which are freed a part per turn.
     garbage: Vec<KeptRevision>,

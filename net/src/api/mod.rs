@@ -120,8 +120,8 @@ pub enum Outcome {
     Speak,
     /// Submit this request to the replica. Earlier requests stay open.
     Ask(Box<replica::Request>),
-    /// Submit this request under the ID of the call's oldest open request. All watches of a stream
-    /// share one ID.
+    /// Submit this request to the replica under the ID of the call's oldest open request, so that all watches
+    /// of a stream share one ID.
     Add(Box<replica::Request>),
     /// Have the driver do this. [`Exchange::on_errand`] is called when it is done.
     Run(Errand),
@@ -132,7 +132,7 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// The length of the pieces of a body that it carries.
+    /// The total size of the body data in this outcome.
     pub(crate) fn body_bytes(&self) -> usize {
         match self {
             Self::Data(piece) | Self::Said(piece) | Self::Last(piece) => piece.len(),
@@ -316,7 +316,7 @@ pub(crate) const STALLED: &str =
 pub(crate) const CUT_OFF: &str =
     "this member is cut off: it cannot reach a leader. Use another member";
 
-/// Whether a member has been cut off for longer than a request waits.
+/// Whether a member has been cut off for at least the request timeout.
 pub(crate) fn is_long_cut_off(replica: &Replica) -> bool {
     replica.cut_off_for() >= replica.request_timeout()
 }

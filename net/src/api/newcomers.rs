@@ -11,7 +11,8 @@ use crate::procedures::{
     APPLIED, CLUSTER, HISTORY, PARENT, PROOF, RESTORED, ROOT, STARTED, WITHDRAWN, members_proof,
 };
 
-/// Adds the fields that `procedures::Answer` reads. `key` is that of `--peer-secret-file`.
+/// Adds the headers that the starting member parses with `procedures::Answer`. `key` comes from
+/// `--peer-secret-file`.
 pub(super) fn annotated(
     mut response: Response,
     request: &Request,

@@ -16,7 +16,7 @@ use crate::machine::Level;
 /// The maximum body size of a request that sets the log level.
 const LEVEL_BYTES_MAX: usize = 4 << 10;
 
-/// Begins a request by a client listener; `path` is decoded and clean.
+/// Begins a request that arrived on a client listener. `path` is decoded and clean.
 pub(super) fn begin(request: &Request, path: &[u8], view: View<'_>) -> Begun {
     let answer: fn(&Request, View<'_>) -> Begun = match path {
         b"/health" if view.options.v2 => |it, view| health::begin(it, Reasons::Rarely, view),
@@ -94,10 +94,11 @@ impl Exchange for LogLevelSet {
     }
 }
 
-/// Begins a request by a peer listener: what operators and etcd's own tools ask there.
+/// Begins an HTTP request that arrived on a peer listener, from an operator or from etcd's own tools.
 pub(super) fn begin_peer(request: &Request, path: &[u8], view: View<'_>) -> Begun {
     if is_from_removed_etcd(request, path, view) {
-        // etcd exits at this status, but reads it only from a peer of a compatible version.
+        // Status 410 makes the etcd member exit, but only if the response also names a compatible server
+        // version.
         return respond(plain_error(410, "removed member").with("X-Server-Version", VERSION));
     }
     if path == b"/raft" || path.starts_with(b"/raft/") {
@@ -118,8 +119,8 @@ pub(super) fn begin_peer(request: &Request, path: &[u8], view: View<'_>) -> Begu
     }
 }
 
-/// Whether the request is from an etcd member that was removed, as by a takeover with
-/// `--force-new-cluster`.
+/// Whether the request is from an etcd member that was removed, for example when Quorra took over another
+/// member's data directory with `--force-new-cluster`.
 fn is_from_removed_etcd(request: &Request, path: &[u8], view: View<'_>) -> bool {
     let id = |name| {
         u64::from_str_radix(std::str::from_utf8(request.headers.first(name)?).ok()?, 16).ok()

@@ -44,8 +44,8 @@ pub(crate) struct Retries {
 }
 
 impl Retries {
-    /// Records an attempt, and returns how long to delay its refusal: `of_age` of the time since the first
-    /// attempt. None if too many calls are recorded.
+    /// Records an attempt, and returns how long to delay its refusal. `of_age` computes that delay from the
+    /// time since the call's first attempt. None if too many calls are recorded.
     pub(crate) fn pause(
         &mut self,
         now: Instant,

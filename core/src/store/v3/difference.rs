@@ -1,4 +1,4 @@
-//! See [`State::difference`](crate::store::State::difference).
+//! Finds where two v3 stores differ, for [`State::difference`](crate::store::State::difference).
 
 use bytes::Bytes;
 
@@ -8,8 +8,9 @@ use crate::store::state::difference::first_difference;
 
 impl Store {
     pub(in crate::store) fn difference(&self, other: &Self) -> Option<&'static str> {
-        // The store's other fields are work in progress. The index and the history are compared by
-        // what can be read from them, because a compaction frees them in the background.
+        // Only the content is compared, because the store's other fields track unfinished requests. The index
+        // and the history are compared by what can be read from them, because a compaction frees them in the
+        // background.
         let Content {
             index: _,
             history: _,

@@ -2,7 +2,8 @@
 
 use super::{Interval, Range, Revision, SortOrder, Store};
 
-/// Index pages that the estimates for one request may read. Beyond them, a range counts as all keys.
+/// The most index pages that the estimates for one request may read. After that, a range is assumed to visit
+/// every key of the store.
 const PAGES_MAX: usize = 8_192;
 
 /// Makes the estimates for one request. Deleted keys count only for a range at an older revision.
@@ -40,7 +41,8 @@ impl Estimator<'_> {
         keys
     }
 
-    /// The number of keys that a range visits. At an older revision it visits all, to count them.
+    /// The number of keys that a range read visits. At an older revision it visits its whole interval even if
+    /// it has a limit, because the response includes the total count.
     pub fn range(&mut self, range: &Range) -> usize {
         let is_current = range.revision <= 0 || range.revision >= self.store.revision();
         let is_filtered = range.mod_revisions != (0, 0) || range.create_revisions != (0, 0);

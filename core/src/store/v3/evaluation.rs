@@ -69,7 +69,7 @@ impl Evaluation {
         Self::Search(Search::new(alloc::vec![Step::Revoke(keys)]))
     }
 
-    /// Visits at most `keys` more keys; the outcome, once the write is carried out.
+    /// Visits at most `keys` more keys. Returns the outcome once the write has been executed.
     pub(super) fn advance(
         &mut self,
         content: &mut Content,
@@ -240,7 +240,7 @@ pub(super) fn carry_out_reads(
     Carried { answer: builder.finish(), tasks }
 }
 
-/// Writes a key at the open revision.
+/// Writes a key at the newest revision, which the current write has begun.
 pub(super) fn carry_out_put(put: &Put, content: &mut Content) -> Answer {
     let before = content.put(put);
     Answer::Put { revision: content.history.revision(), previous: before.filter(|_| put.previous) }
@@ -262,7 +262,7 @@ fn carry_out_removal(
     (hole, Some(Task::Remove(place)))
 }
 
-/// Writes a removal that was carried out on all keys into the history.
+/// Records a removal in the history, once it has deleted all its keys.
 pub(super) fn complete(place: Revision, removal: Removal, content: &mut Content) -> Answer {
     let Ended { records, answered } = removal.ended;
     let deleted = records.len() as u64;

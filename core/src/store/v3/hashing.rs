@@ -89,8 +89,10 @@ impl Hashing {
         true
     }
 
-    /// Adds a record to `pending`, the bytes that the digest takes next. A large value goes straight to
-    /// the digest, with all that precedes it. Returns how many bytes were read for that.
+    /// Appends a record to `pending`, the buffer of bytes that are not hashed yet.
+    ///
+    /// A large value is not buffered: `pending` and then the value are hashed at once. Returns how many bytes
+    /// of such a value had to be read.
     fn put_record(&mut self, pending: &mut Vec<u8>, record: &Record) -> usize {
         put_text(pending, 1, record.key());
         put_number(pending, 2, record.create_revision());

@@ -183,7 +183,8 @@ impl History {
         self.last_of(self.revision)
     }
 
-    /// The place of a main revision's last change; its end if it has none, or is settled.
+    /// The place of a main revision's last change. If the revision has no change or is settled, returns
+    /// `Revision::end_of(main)`, which is after any change in it.
     pub(super) fn last_of(&self, main: i64) -> Revision {
         match self.places_of(main).len() {
             0 => Revision::end_of(main),
@@ -194,7 +195,7 @@ impl History {
         }
     }
 
-    /// Completes a removal that was pushed empty.
+    /// Fills in the deleted versions of a removal, whose slot was added without them when it began.
     pub(super) fn complete(&mut self, place: Revision, ended: Blocks<Record>) {
         let pushed = core::mem::replace(self.tombstones_mut(place), Tombstones::Versions(ended));
         assert!(pushed.len() == 0, "a removal is completed once");
@@ -302,7 +303,8 @@ impl History {
         self.chunk_mut(place.main).slots[at] = Slot::Put(self.forgotten.clone());
     }
 
-    /// The newest settled revision. Up to it, checkpoints store [`Self::changes_before`] as the sub-revision.
+    /// The newest settled revision. For changes up to this revision, a checkpoint (a Raft snapshot on disk)
+    /// stores [`Self::changes_before`] as the sub-revision.
     pub(super) fn settled(&self) -> i64 {
         self.settled
     }
@@ -336,7 +338,8 @@ impl History {
             }
         }
         if self.settled == self.revision {
-            // The open chunk has only empty slots now, and may not be full for a long time.
+            // All slots of the newest chunk are empty now. Free them here, because the chunk itself is freed
+            // only once it is full, which may take a long time.
             let chunk = self.open_chunk();
             chunk.slots = Blocks::default();
             chunk.starts.fill(0);
@@ -546,7 +549,7 @@ impl Founding {
     }
 }
 
-/// A main revision's place in its chunk.
+/// A main revision's offset within its chunk.
 pub(super) fn offset(main: i64) -> usize {
     usize::try_from(main % CHUNK_REVISIONS).expect("below a chunk's length")
 }

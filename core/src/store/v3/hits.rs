@@ -43,7 +43,8 @@ impl<K: Ord> Struck<K> {
         self.since.contains_key(interval)
     }
 
-    /// Marks an interval as changed. No change before `since` can follow, even from a pending removal.
+    /// Marks an interval as changed. The caller guarantees that no change before revision `since` is reported
+    /// later, even by an unfinished removal.
     pub(super) fn add(&mut self, interval: K, since: i64) {
         self.oldest = self.oldest.min(since);
         let known = self.since.entry(interval).or_insert(since);

@@ -16,7 +16,8 @@ use super::{Authorship, Lease, LeaseId, Record, Revision, Store};
 use crate::codec::DecodeError;
 use crate::raft::Index;
 
-/// No real history reaches this revision, and it leaves as many again before an overflow.
+/// The highest revision that is accepted. No real history reaches it, and it leaves room for 2^62 more
+/// revisions before an overflow.
 pub(super) const REVISION_MAX: i64 = 1 << 62;
 
 /// A store that is being built from etcd's records.
@@ -57,9 +58,10 @@ struct Key {
 }
 
 impl Import {
-    /// The entry that counts as having granted an imported lease.
-    // Not 0, because in the log that value marks a client's revocation, which needs permissions. Index 1 is
-    // safe because the first entry is never a client's grant.
+    /// The log index that is recorded as the grant of an imported lease, which has no real log entry.
+    // Not 0: a revocation in the log carries the grant's index if the lease has expired, and 0 if a client
+    // requested it, which needs permissions. Index 1 is safe because the first entry is never a client's
+    // grant.
     pub(in crate::store) const GRANTED_AT: Index = Index(1);
 
     /// Starts importing a history that was compacted to this revision, or -1 if it never was.

@@ -24,7 +24,8 @@ pub struct KeptRevision {
     /// The previous version of each key that the revision has put, sorted by key. None if those versions were
     /// already compacted.
     previous: Option<Vec<Record>>,
-    /// The store's identity, and how many records it had moved.
+    /// Identifies the store that the handles came from. `moves` is how many records that store had moved
+    /// between blocks at the time.
     store: Rc<()>,
     moves: u64,
     measured: Cursor,
@@ -107,7 +108,8 @@ impl Store {
 }
 
 impl KeptRevision {
-    /// Whether it was taken from this store, which still has the same changes and previous versions.
+    /// Whether this revision was taken from `store`, and `store` still has the same changes and previous
+    /// versions.
     #[must_use]
     pub fn is_in(&self, store: &Store) -> bool {
         Rc::ptr_eq(&self.store, &store.identity)

@@ -76,7 +76,7 @@ impl Deref for Changes<'_> {
 /// The result of a search for a key that is about to be put.
 pub(super) enum Lookup<'a> {
     Found(Changes<'a>),
-    /// The key is new. Without a vacancy its page is full, and it needs [`KeyIndex::insert`].
+    /// The key is new. `None` means that its page is full, so it must be added with [`KeyIndex::insert`].
     Absent(Option<Vacancy<'a>>),
 }
 

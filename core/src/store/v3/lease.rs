@@ -116,7 +116,8 @@ impl Eq for Attached {}
 #[derive(Debug, Default)]
 pub(super) struct Keys(BTreeSet<Attached>, u64);
 
-/// Changes whenever a lease loses a key. None if the lease does not exist.
+/// A value that changes whenever a lease loses a key: the log index of its grant, and the number of keys
+/// detached so far. None if the lease does not exist.
 pub(super) type Generation = Option<(Index, u64)>;
 
 impl Keys {

@@ -28,7 +28,7 @@ enum Order {
 }
 
 impl LeaseList {
-    /// `message_bytes` is the sum of [`LeaseId::message_bytes`] of all.
+    /// A list in order of ID. `message_bytes` is the sum of [`LeaseId::message_bytes`] over all leases.
     pub(super) fn by_name(table: LeaseTable, message_bytes: usize) -> Self {
         Self { order: Order::ByName(table), message_bytes }
     }
@@ -63,7 +63,8 @@ impl LeaseList {
         self.message_bytes
     }
 
-    /// The most memory that the list can keep alive, which it does if every lease changes before it is read.
+    /// The most memory that the list can keep alive. That happens if every lease changes before the list is
+    /// read, so that no page is shared any more.
     #[must_use]
     pub fn held_bytes(&self) -> usize {
         match &self.order {

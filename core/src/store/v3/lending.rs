@@ -45,8 +45,8 @@ pub(super) struct Lending {
 }
 
 impl Lending {
-    /// Returns the read if it may begin now. Otherwise it waits, and drops what it has gathered.
-    /// `slices` estimates the work of its whole request.
+    /// Returns the read if it may begin now. Otherwise queues it, and drops the records that it has
+    /// collected. `slices` estimates the work of the whole request that the read belongs to.
     pub(super) fn begin(
         &mut self,
         work: WorkId,
@@ -63,7 +63,7 @@ impl Lending {
         None
     }
 
-    /// Names the client of a request.
+    /// Records which client a request belongs to, so that clients take turns in the queues.
     pub(super) fn assign(&mut self, work: WorkId, client: u64) {
         self.queues.iter_mut().for_each(|queue| queue.assign(work, client));
     }

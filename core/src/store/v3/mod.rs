@@ -138,8 +138,8 @@ pub type Finished = Result<Answer, Error>;
 ///
 /// # Invariants
 /// - While a write is blocked, no other is applied.
-/// - Every task works towards a response, except for removals and compaction hashes, which finish regardless,
-///   and cancelled reads, which only release their records.
+/// - Every task computes part of a response that is still awaited. The exceptions are removals and compaction
+///   hashes, which finish even if nobody waits, and cancelled reads, which only release their records.
 #[derive(Debug)]
 pub struct Store {
     content: Content,
@@ -156,7 +156,7 @@ pub struct Store {
     /// compactions could starve it.
     awaits_snapshot: bool,
     pins: Pins,
-    /// Shared with each [`KeptRevision`] of this history.
+    /// A token by which a [`KeptRevision`] recognizes the store that it was taken from.
     identity: Rc<()>,
     /// See [`Self::visited`].
     visited: u64,
@@ -222,7 +222,7 @@ impl Store {
     }
 
     /// From now on a compaction also frees the values that were deleted at its revision. That changes the
-    /// store's size, on which members must agree, so it requires format level 2.
+    /// store's size, on which members must agree, so it requires level 2 of the cluster-wide data format.
     pub(super) fn drop_deleted_values(&mut self) {
         self.content.compaction.drop_deleted_values(&self.content.history);
     }
@@ -336,7 +336,7 @@ impl Store {
         self.content.history.revision()
     }
 
-    /// Reads below it fail; -1 before the first compaction.
+    /// The compacted revision, below which reads fail. It is -1 before the first compaction.
     #[must_use]
     pub fn compact_revision(&self) -> i64 {
         self.content.compact_revision

@@ -1,7 +1,8 @@
 //! Finds a checkpoint's records in the buffers that the file was read into.
 //!
-//! A chunk that spans buffers is decoded from a temporary copy. Most of its records still lie within
-//! one buffer, and can stay there.
+//! A *checkpoint* is a Raft snapshot on disk, and is decoded one *chunk* at a time. A chunk that spans
+//! buffers is decoded from a temporary copy. Most of its records still lie within one buffer, so the store
+//! can refer to them there instead of copying them.
 
 use alloc::collections::VecDeque;
 

@@ -45,7 +45,7 @@ impl ReadQueue {
         self.reads += 1;
     }
 
-    /// Moves a request behind the others of its client.
+    /// Records a request's client, and ranks the request after that client's other waiting requests.
     pub(super) fn assign(&mut self, work: WorkId, client: u64) {
         if let Some(request) = self.requests.get_mut(&work).filter(|it| it.client.is_none()) {
             let ahead = self.clients.entry(client).or_default();

@@ -32,7 +32,7 @@ pub(super) struct Reading {
     answer: RangeAnswer,
 }
 
-/// The best records so far, never more than the limit.
+/// The records that sort first among those seen so far, never more than the range's limit.
 #[derive(Debug)]
 struct Kept {
     /// The records in response order.

@@ -83,14 +83,15 @@ impl Record {
         matches!(&self.0, Layout::Inline(inline) if inline.is_empty())
     }
 
-    /// Stands in for the version that a tombstone has ended, once a compaction has dropped that
-    /// version and kept the tombstone. `revision` must be below the compacted revision, where no
-    /// client can read.
+    /// A record with a key but no value. It replaces a deleted version that compaction has dropped while
+    /// keeping its tombstone.
+    ///
+    /// `revision` must be below the compacted revision, where no client can read.
     pub(super) fn placeholder(revision: i64, key: &[u8]) -> Self {
         Self::new(revision, revision, PLACEHOLDER_VERSION, 0, key, &[])
     }
 
-    /// Whether it is a version that a client wrote: neither forgotten nor a placeholder.
+    /// Whether this is a version that a client wrote: neither the empty record nor a placeholder.
     pub(super) fn is_real(&self) -> bool {
         !self.is_forgotten() && self.version() != PLACEHOLDER_VERSION
     }

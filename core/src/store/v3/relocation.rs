@@ -24,7 +24,7 @@ const SEARCH_KEYS: usize = 3;
 pub struct Footprint {
     /// The bytes written to all blocks that the store refers to.
     pub held_bytes: usize,
-    /// Those of them that belong to versions in the history.
+    /// The part of `held_bytes` that belongs to versions still in the history.
     pub live_bytes: usize,
     /// The size of a new block.
     pub block_bytes: usize,

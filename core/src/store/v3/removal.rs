@@ -44,7 +44,7 @@ impl Victims {
 /// The versions that a removal has deleted so far, in key order.
 #[derive(Debug)]
 pub(super) struct Ended {
-    /// For the history.
+    /// The deleted versions, for the history's tombstones.
     pub(super) records: Blocks<Record>,
     /// For the response, if `prev_kv` is set. It is built alongside `records`, to avoid copying a million
     /// handles at once.
@@ -79,8 +79,8 @@ impl Removals {
         self.pending.is_empty()
     }
 
-    /// The pending removal that deletes the version of `key` put at `version`, as seen from `at`: the first
-    /// one between the two that still has the key among its victims.
+    /// The pending removal that deletes the version of `key` put at `version`, for a read at `at`. It is the
+    /// first removal between `version` and `at` that has yet to process the key.
     pub(super) fn ending(&self, key: &[u8], version: Revision, at: Revision) -> Option<Revision> {
         if self.pending.is_empty() || at <= version {
             return None;

@@ -33,7 +33,7 @@ pub struct Statistics {
 }
 
 impl Statistics {
-    /// Counts what etcd does in one of its store's transactions.
+    /// Adds the operations of one store transaction to the counters, as etcd would count them.
     pub(super) fn count(&mut self, operations: Operations) {
         let Operations { puts, put_bytes, deletes, ranges } = operations;
         self.puts += puts;

@@ -57,9 +57,10 @@ struct Written<'a> {
 }
 
 impl<'a> Written<'a> {
-    /// etcd's rule, in etcd's order: the list's own removals, then the nested transactions one by
-    /// one, then the list's own puts; whatever is put must not be put or removed already. (So a
-    /// nested transaction may remove what one before it has put.)
+    /// Collects the writes of a branch, and fails if it puts a key that is already put or deleted.
+    ///
+    /// As in etcd, the branch's own deletions are added first, then each nested transaction, then its own
+    /// puts. So a nested transaction may delete a key that an earlier one has put.
     fn of(ops: &'a [Op]) -> Result<Self, Nonsense> {
         let mut written = Self::default();
         for op in ops {

@@ -199,8 +199,8 @@ impl WatchIndex {
         all.map(|(watcher, _)| *watcher)
     }
 
-    /// Marks the watched intervals that contain a changed key. While removals are pending, changes may be
-    /// reported out of order, but none before `since` will follow.
+    /// Marks the watched intervals that contain a changed key. While large deletions are unfinished, changes
+    /// may be reported out of revision order, but no later call reports one before `since`.
     pub(super) fn hit(&mut self, key: &Bytes, since: i64) {
         if self.watchers.is_empty() {
             return;

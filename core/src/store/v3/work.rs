@@ -40,7 +40,7 @@ impl Store {
         None
     }
 
-    /// Names the client that waits for unfinished work. Clients get equal shares of the slices.
+    /// Records which client waits for an unfinished request. Clients get equal shares of the slices.
     pub(crate) fn assign(&mut self, work: WorkId, client: u64) {
         self.lending.assign(work, client);
         self.tasks.iter_mut().filter(|it| it.work == work).for_each(|it| it.client = client);

@@ -22,7 +22,7 @@ use crate::api::{VERSION, respond};
 use crate::http::Response;
 use crate::statistics::Step;
 
-/// Begins a scrape: the process is measured first.
+/// Begins a scrape, which first has the process's resource usage measured.
 pub(super) fn begin() -> Begun {
     (Outcome::Run(Errand::Measure), Some(Box::new(Scrape)))
 }

@@ -92,7 +92,7 @@ impl KeysError {
     /// Converts an error of the store.
     pub(super) fn of_store(error: Error) -> Self {
         let code = Code::of(error.kind);
-        // etcd checks permission in front of the store, where it knows no index.
+        // etcd checks permissions before a request reaches the store, so it reports index 0 for a denial.
         let index = if code == Code::UNAUTHORIZED { 0 } else { error.index };
         Self { code, cause: error.cause, index }
     }

@@ -7,7 +7,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use quorra_core::store::v2::{Action, Event, NodeView, Seen};
 use quorra_core::time::WallTime;
 
-/// Longer than any node without its key and value.
+/// An upper bound on the size of a node's JSON, without its key and value.
 const NODE_BYTES: usize = 160;
 /// The block size in which text is scanned for bytes that need escaping.
 const BLOCK_BYTES: usize = 32;
@@ -71,9 +71,10 @@ fn action_name(action: Action) -> &'static str {
     }
 }
 
-/// Writes a node and all that it lists. Zero and empty fields are left out, as by `omitempty`;
-/// an empty value is not, for Go has a pointer there. The loop keeps its own stack: a listing may
-/// be as deep as paths are.
+/// Writes a node and its listed descendants.
+///
+/// Zero and empty fields are left out, as by Go's `omitempty`. An empty `value` is written, because etcd's
+/// field is a pointer. The loop uses an explicit stack, because deep paths could overflow the call stack.
 fn put_node(out: &mut BytesMut, node: &NodeView, at: WallTime, put_value: &mut PutValue<'_>) {
     let seen = node.seen();
     put_head(out, &seen, at, put_value);
@@ -165,7 +166,7 @@ pub(super) fn put_name(out: &mut BytesMut, name: &str) {
     put_raw(out, "\":");
 }
 
-/// What is left of a TTL, rounded up; towards zero once it is overdue, as in etcd.
+/// The remaining TTL in seconds, rounded up. As in etcd, it can be negative once the key is overdue.
 fn seconds_left(expiration: WallTime, at: WallTime) -> i64 {
     let left = expiration.0.saturating_sub(at.0);
     left / NANOS + i64::from(left % NANOS > 0)
@@ -284,7 +285,7 @@ fn escaped(byte: u8) -> bool {
         | (byte == b'&')
 }
 
-/// Writes a block at most, byte by byte.
+/// Escapes and writes at most `BLOCK_BYTES` bytes, one by one.
 fn put_escaped(out: &mut BytesMut, block: &[u8]) {
     let (mut written, mut end) = ([0; 6 * BLOCK_BYTES], 0);
     let mut put = |form: &[u8]| {

@@ -193,7 +193,8 @@ impl Kind {
             }
             // A streaming watch that gets no more events stays open, as in etcd.
             (Ok(Content::V2WatchEnd), Self::Watch { stream: true, .. }) => Outcome::Wait,
-            // A client whose watch was cut off learns the reason from its next request.
+            // The response ends without an error. If the server has canceled the watch, the client learns the
+            // reason from its next request.
             (Ok(Content::V2WatchEnd | Content::V2WatchCut), Self::Watch { watcher, .. }) => {
                 watcher.on_end()
             }

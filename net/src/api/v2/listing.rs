@@ -41,7 +41,7 @@ impl Printer {
         Self { listing, at, printed: Printed::Nothing }
     }
 
-    /// The next piece, of about so many bytes.
+    /// Encodes about `bytes` more bytes of the response.
     pub(super) fn next(&mut self, store: &Store, bytes: usize) -> Outcome {
         let Self { listing, at, printed } = self;
         let mut page = Page { out: BytesMut::with_capacity(bytes), bytes, at: *at, printed };

@@ -25,7 +25,7 @@ pub(super) fn peer_urls(body: &[u8]) -> Result<Vec<String>, String> {
     }
 }
 
-/// Something that Go's decoder fills in.
+/// A type that is decoded by the rules of Go's JSON decoder.
 trait Shape<'de>: Default {
     /// How Go names this target in a type mismatch error.
     const PLACE: &'static str;

@@ -58,8 +58,8 @@ impl Watcher {
         self.waiting.push_back((event, share));
         match self.waiting.len() {
             1 => Outcome::Speak,
-            // One event-loop iteration may queue far more than `on_pull` sends. So send twice this event's
-            // size now, to catch up.
+            // One event-loop iteration may queue far more than `on_pull` sends. So for each queued event,
+            // send twice its size from the queue now, which makes the queue shrink.
             _ if view.room > 0 => Outcome::Data(self.print(view.room.min(2 * bytes), now)),
             _ => Outcome::Wait,
         }

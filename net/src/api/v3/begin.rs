@@ -12,8 +12,8 @@ use crate::http::Headers;
 
 const STARTING: &str = "this member has started, and has not found a leader yet";
 
-/// A learner serves only methods marked `is_on_learners`. A member that refuses clients serves only
-/// diagnostic ones.
+/// Checks that this member serves the method. A learner serves only methods marked `is_on_learners`. A member
+/// that refuses clients, such as a removed one, serves only diagnostic methods.
 pub(super) fn check_served(route: Route, view: View<'_>) -> Result<(), Status> {
     if let Some(text) = crate::api::refusal_error(view).filter(|_| !route.method.is_diagnostic) {
         return Err(Status::new(Code::Unavailable, text));
@@ -52,8 +52,8 @@ pub(super) fn check_metadata(
     Ok(timeout.map(|timeout| view.now.monotonic + timeout))
 }
 
-/// Whether a leader is known and can be reached. One that does not hear this member cannot serve its
-/// requests.
+/// Whether a leader is known and can be reached. A leader that does not receive this member's messages cannot
+/// serve its requests.
 pub(super) fn has_leader(view: View<'_>) -> bool {
     view.replica.raft().leader().is_some() && !view.replica.is_cut_off()
 }

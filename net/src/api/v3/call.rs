@@ -55,13 +55,13 @@ struct Call {
 /// Whether the call may be refused with the error that makes etcd's Go client retry at another member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Redirect {
-    /// Its client would not repeat it, or it may have had an effect.
+    /// Never, because the client would not retry, or the call may already have had an effect.
     Never,
-    /// Only if the replica reports that its request is in no log.
+    /// Only if the replica reports that the request was appended to no member's Raft log.
     IfUnlogged,
     /// The call waits for the cluster but changes no data, so a retry is always safe.
     Always,
-    /// The replica was asked nothing, and the call is refused at this time.
+    /// The call was not submitted to the replica, and its refusal is delayed until this time.
     At(Instant),
 }
 
@@ -206,8 +206,9 @@ impl Call {
         if !authorization::are_open(view) || view.identity.is_some() {
             self.credential = authorization::credential(format, headers, view);
         }
-        // A restarted member authorizes by its local state, because it may never catch up. One that
-        // has never caught up knows no users, and only reports its own status.
+        // A restarted member authorizes by its local state, because without a quorum it would never catch up.
+        // A new member that has never caught up does not know the users yet, so it skips the check only for
+        // calls that are open to any user (`Need::Name`), such as its own status.
         let is_unknown = |need: &Need| *need != Need::Name && !view.replica.has_joined();
         let need =
             method.need.filter(|need| authorization::rules(view).is_some() || is_unknown(need));

@@ -1,7 +1,7 @@
 //! `grpc.health.v1.Health`: whether this server serves.
 //!
-//! There is one answer for all of it, under the empty name; a member serves once it has caught up for the
-//! first time, unless it refuses clients or is stalled (cannot store writes).
+//! There is one status for the whole server, under the empty service name. A member serves once it has caught
+//! up for the first time, unless it refuses clients or is stalled (cannot store writes).
 
 use bytes::BytesMut;
 use quorra_core::replica::Reply;

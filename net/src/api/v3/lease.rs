@@ -52,7 +52,7 @@ pub(super) fn revoke(
     })
 }
 
-/// The time is asked for first, and then the keys, if they are wanted.
+/// Requests the remaining TTL from the replica first, and then the lease's keys if the client wants them.
 pub(super) fn time_to_live(
     request: Unread<'_, proto::LeaseTimeToLiveRequest>,
     _: Context<'_>,
@@ -78,7 +78,8 @@ fn read_lease(id: i64, keys: bool) -> Next<proto::LeaseTimeToLiveResponse> {
                 return answer(missing(id), call);
             }
             let Content::V3(Ok(Answer::Range(range))) = reply? else { unasked() };
-            // The ID may have been granted again, so that the keys are those of another lease.
+            // If the lease has ended and its ID was granted again between the two requests, the TTL and the
+            // keys belong to different leases. Start over in that case.
             if timed.is_some() && grant(&call) != timed {
                 return read_lease(id, keys);
             }

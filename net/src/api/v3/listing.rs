@@ -20,7 +20,7 @@ use crate::grpc::{Code, Status};
 use crate::http::Request;
 use crate::proto::{self, Header, RangeEnd};
 
-/// The most keys that one pull visits.
+/// The most keys that are visited each time the client's stream has room.
 const VISITS_MAX: usize = 2_000;
 /// The most keys in the first message, as in etcd. The limit doubles with each further message.
 const FIRST_KEYS_MAX: usize = 10;

@@ -32,8 +32,8 @@ pub(super) struct Method {
     /// The method is served even while the member refuses clients, because it helps to find out why and shows
     /// no keys.
     pub(super) is_diagnostic: bool,
-    /// The permission needed if a unary method responds without a request to the replica. The
-    /// replica authorizes the requests that it gets by itself.
+    /// The permission needed if a unary method responds without a request to the replica. Otherwise the
+    /// replica checks the permissions.
     pub(super) need: Option<&'static Need>,
     /// A missing permission is reported even if the request is also invalid, as in etcd.
     pub(super) authorizes_first: bool,

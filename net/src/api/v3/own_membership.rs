@@ -1,10 +1,11 @@
 //! `POST /rejoin/..` on the peer port: how a wiped member replaces itself in the member list without a user's
 //! credentials.
 //!
-//! The caller must have a verified peer certificate, and may change only members on the hosts that
-//! this certificate names. To add a learner it needs a ticket, which it gets only while a member at
-//! the same URLs is listed. So a host that was removed for good cannot come back. A member that is
-//! connected is never removed. With a peer secret, each path begins with `/rejoin/PROOF/`.
+//! The caller must have a verified peer certificate, and may change only members on the hosts that this
+//! certificate names. To add a learner it needs a *ticket*: a short-lived MAC of the peer URLs, which is
+//! issued only while a member at those URLs is listed. So a host that was removed for good cannot come back.
+//! A member that is connected is never removed. With `--peer-secret-file`, each path begins with
+//! `/rejoin/PROOF/`, where `PROOF` is a MAC of the rest of the path.
 //!
 //! ```text
 //! /rejoin/ticket/ID        the ticket for that member's peer URLs

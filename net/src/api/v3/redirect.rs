@@ -29,15 +29,16 @@ pub(super) fn is_go_client(format: Format, headers: &Headers) -> bool {
     format == Format::Grpc && headers.first("client-api-version").is_some()
 }
 
-/// The delay with which all attempts together last as long as one request may wait.
+/// The delay of a refusal, chosen so that all of a client's attempts together last one request timeout.
 pub(super) fn pause(view: View<'_>) -> Duration {
     view.replica.request_timeout() / ATTEMPTS
 }
 
 /// The delay for a unary call.
 ///
-/// The client repeats some methods after a timeout too, so they could wait for 100 timeouts. Such a call
-/// gets longer pauses for as long as it keeps returning, which shows that it has no other endpoint.
+/// The client also retries some methods after a timeout, so without refusals it would keep trying for 100
+/// request timeouts. To preserve that, the pauses of such a call grow while its retries keep arriving here,
+/// which shows that the client has no other endpoint.
 pub(super) fn unary_pause(
     route: Route,
     body: &[u8],

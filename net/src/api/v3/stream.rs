@@ -22,12 +22,12 @@ use crate::http::{Body, Headers, Request, Response};
 use crate::json;
 use crate::proto::Declared;
 
-/// A stream that requires a leader ends after this many consecutive checks without one. A member
-/// that reaches no quorum expects no election, and needs one check less.
+/// A stream that requires a leader ends after this many consecutive checks without one. If this member cannot
+/// reach a quorum, it expects no election to succeed, and ends the stream one check earlier.
 const LOOKS_WITHOUT_LEADER_MAX: u32 = 3;
 
 /// How long a stalled member (one that cannot store writes) waits before it refuses a watch. Some clients
-/// open the next one at once.
+/// retry at once, and would otherwise spin.
 const REFUSAL_DELAY: Duration = Duration::from_secs(1);
 
 /// The handler of a method that implements `Exchange` itself: a stream, or a call such as `Lock` that waits
@@ -172,7 +172,8 @@ impl Stream {
         self.is_go_client && self.lookout.is_none()
     }
 
-    /// Ends a stream at a member that is stalled or cut off.
+    /// Ends a stream because this member cannot store writes or reach a leader, so that the client tries
+    /// another member.
     pub(super) fn send_away(&self, view: View<'_>) -> Outcome {
         self.end(Err(self.unavailable(view)), view)
     }
@@ -251,7 +252,7 @@ impl Stream {
         }
     }
 
-    /// When [`Self::look`] is wanted.
+    /// When [`Self::look`] must be called next.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let lookout = self.lookout.as_ref().map(|lookout| lookout.next);
         self.deadline.into_iter().chain(lookout).min()

@@ -61,7 +61,7 @@ pub(super) fn status(view: View<'_>) -> UpgradeResponse {
 }
 
 impl UpgradeMember {
-    /// Its name, or its ID if it has never started.
+    /// The member's name, or its ID if it has never started.
     #[must_use]
     pub fn label(&self) -> &str {
         if self.name.is_empty() { &self.id } else { &self.name }

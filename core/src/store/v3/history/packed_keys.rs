@@ -27,7 +27,7 @@ pub(in crate::store::v3) struct PackedKeys {
     cache: OnceCell<Vec<OnceCell<Vec<Record>>>>,
 }
 
-// The cache holds only what follows from the other fields.
+// A panic cannot leave harmful state, because the cache is derived entirely from the other fields.
 impl RefUnwindSafe for PackedKeys {}
 
 /// A clone shares the keys. It has its own cache, so that a reader's memory is freed with the reader.

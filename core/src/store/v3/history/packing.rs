@@ -21,14 +21,16 @@ use core::iter;
 use super::{History, PackedKeys, Placed, Removed, Slot, Tombstones};
 use crate::store::v3::{Authorship, Revision};
 
-/// A smaller removal takes no less memory when it is packed.
+/// The fewest keys of a removal that is packed. With fewer, packing saves no memory.
 const PACKED_KEYS_MIN: usize = 2;
-/// No revision has this many changes, so the placeholders of a checkpoint can use the places from here on.
+/// No revision has this many changes, so sub-revisions from this one on are free for the placeholders in a
+/// checkpoint.
 const FIRST_UNUSED_SUB: u32 = 1 << 31;
 /// A checkpoint spreads its placeholders over the compacted revisions, so that older releases can load them
 /// in small steps.
 ///
-/// Each revision gets at least this many, because verifying a checkpoint takes one map entry for every 32.
+/// Each revision gets at least this many, because verifying a checkpoint tracks the places of a revision in
+/// groups of 32, with one map entry per group.
 const PLACEHOLDERS_PER_REVISION_MIN: i64 = 32;
 
 /// Whether a checkpoint uses this place for the placeholder of a packed key.

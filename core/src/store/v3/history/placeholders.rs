@@ -28,7 +28,7 @@ impl History {
         placeholder
     }
 
-    /// Replaces the version at `put`, also in the removal that has deleted it.
+    /// Replaces the version at `put`, and the handle to it in the delete operation that has deleted it.
     pub(in crate::store::v3) fn replace(
         &mut self,
         put: Revision,

@@ -104,12 +104,12 @@ impl Remains {
         &mut list.changes[at].slot
     }
 
-    /// How many changes its transaction had made before it.
+    /// How many changes the same transaction had made before the change at `place`.
     pub(super) fn changes_before(&self, place: Revision) -> u32 {
         self.change(place).before
     }
 
-    /// What is left of a main revision.
+    /// The surviving changes of a main revision.
     pub(super) fn slots_of(&self, main: i64) -> impl Iterator<Item = &Slot> {
         let list = self.lists.get(&(main / CHUNK_REVISIONS));
         let changes = list.map_or(&[][..], |list| list.of_revision(main));
@@ -136,7 +136,7 @@ impl Remains {
         })
     }
 
-    /// All that is left.
+    /// All surviving changes.
     pub(super) fn slots(&self) -> impl Iterator<Item = &Slot> {
         self.lists.values().flat_map(|list| &list.changes).map(|change| &change.slot)
     }

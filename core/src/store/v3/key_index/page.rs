@@ -211,7 +211,7 @@ impl Page {
     /// Cuts the upper half off.
     pub(super) fn split(&mut self) -> Self {
         let entries = self.entries.split_off(self.entries.len() / 2);
-        // If keys arrive in order, one half never grows again.
+        // Free the spare capacity: if keys arrive in ascending order, the lower half never grows again.
         self.entries.shrink_to_fit();
         let mut upper = Self { skip: self.skip, entries, summary: Summary::default() };
         upper.summarize();

@@ -49,13 +49,13 @@ impl Large {
         Self { encoded, hash, crc, block: None, is_released: Cell::new(false) }
     }
 
-    /// Counts it as live in the block that holds its bytes.
+    /// Counts this version's bytes as live in the block that holds them.
     pub(in crate::store::v3) fn within(self, block: &Rc<Usage>) -> Self {
         block.live.update(|live| live + self.encoded.len());
         Self { block: Some(Rc::clone(block)), ..self }
     }
 
-    /// Stops counting it as live. Readers may still hold it.
+    /// Stops counting this version's bytes as live in their block. Readers may still hold the version.
     pub(in crate::store::v3) fn release(&self) {
         if let Some(block) = &self.block
             && !self.is_released.replace(true)

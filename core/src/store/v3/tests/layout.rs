@@ -1,4 +1,7 @@
 //! The layout of records in memory: no client can see it, and it stays close to the live data.
+//!
+//! Small records have their own allocation (they are *inline*). Large ones share *blocks* of memory, and are
+//! moved out of sparsely used blocks after a compaction.
 
 use alloc::rc::Rc;
 
@@ -38,7 +41,8 @@ fn is_dense(state: &State) -> bool {
     held_bytes <= live_bytes + live_bytes / 10 + 2 * block_bytes
 }
 
-/// Loads a checkpoint from buffers of 256 KiB. Also returns how many values stayed in them.
+/// Loads a checkpoint from read buffers of 256 KiB. Also returns how many values the new state refers to in
+/// those buffers, instead of copying them.
 fn restart(state: &mut State) -> (State, usize) {
     let file = states::write(state, &mut core::iter::empty());
     let buffers = Vec::from_iter(file.chunks(256 << 10).map(Bytes::copy_from_slice));
@@ -91,7 +95,8 @@ proptest! {
     }
 }
 
-/// The second state has full-size blocks, so these values are inline there and never move.
+/// Compares two states. The first has tiny blocks, so these values count as large and are moved. The second
+/// has full-size blocks, so the same values are inline and never move.
 #[test]
 fn moves_change_nothing_and_free_the_blocks() {
     for seed in 0..12 {
@@ -177,7 +182,8 @@ fn a_restart_adopts_its_buffers_and_a_compaction_frees_them() {
     let Footprint { held_bytes, live_bytes, .. } = state.v3().footprint();
     let record_bytes = 44 + 5 + 4_096;
     assert_eq!(live_bytes, 223 * record_bytes);
-    // The records that were copied lie in a block that is still being filled.
+    // Allow for the records that were copied during loading. Their block is still being filled, so it is not
+    // freed.
     assert!(held_bytes <= live_bytes + (2_000 - adopted) * record_bytes, "{held_bytes}");
 }
 

@@ -1,4 +1,6 @@
 //! Compares stores of various slice sizes with a model that keeps a full copy of each revision.
+//!
+//! A store does long work in *slices*, each of which visits at most the slice size in keys.
 
 use super::*;
 use crate::raft::Index;

@@ -1,4 +1,7 @@
 //! Packed tombstones must read like ordinary ones: during the sweep, after it, and after a checkpoint.
+//!
+//! The *sweep* is the work of a compaction, done in small *slices*. It *packs* the tombstones of the
+//! compacted revision: each *removal* (delete operation) is reduced to a list of its keys.
 
 use super::*;
 use crate::codec::Reader;
@@ -26,7 +29,7 @@ fn finish(store: &mut Store, inspect: impl Fn(&Store)) {
 fn store_with_deletions(slice_keys: usize) -> Store {
     let mut store = Store::new(slice_keys);
     store.drop_deleted_values();
-    // The many versions of "b" interrupt the sweep of its page.
+    // Give "b" many versions, so that a slice of the sweep ends in the middle of that key's index page.
     for key in KEYS.into_iter().chain(["b"; 5]) {
         write(&mut store, Write::Put(put(key, "value")));
     }

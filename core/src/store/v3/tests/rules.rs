@@ -47,7 +47,8 @@ fn a_range_is_sorted_filtered_and_cut_as_in_etcd() {
         (Range { limit: 2, ..base.clone() }, "a=9 b=8", true),
         (Range { limit: 4, ..base.clone() }, "a=9 b=8 c=1 d=0", false),
         (Range { limit: 1, order: SortOrder::Descend, ..base.clone() }, "d=0", true),
-        // Without an order the limit acts first: a, b, c are fetched, sorted, and cut.
+        // Without a sort order, the limit applies before sorting: only a, b and c are fetched, then sorted by
+        // value and cut to the limit.
         (by_value(SortOrder::None), "c=1 b=8", true),
         (by_value(SortOrder::Ascend), "d=0 c=1", true),
         (by_value(SortOrder::Descend), "a=9 b=8", true),
@@ -191,7 +192,7 @@ fn conditions_see_the_state_before_and_reads_what_was_written() {
         Answer::Range(answer) => (answer.revision, answer.count, texts(answer).join(" ")),
         other => panic!("a range is answered by a range: {other:?}"),
     };
-    // Before the first change the revision is the one before the transaction.
+    // An operation before the transaction's first change reports the store's old revision.
     let nothing = Answer::DeleteRange { revision: 2, deleted: 0, previous: Records::default() };
     assert_eq!(answers[0], nothing);
     assert_eq!(read(&answers[1]), (2, 0, "".into()));

@@ -1,4 +1,6 @@
 //! Sliced work must not delay small writes, lose responses, or continue a canceled read.
+//!
+//! The store does long work in *slices*, each of which visits a limited number of keys.
 
 use super::*;
 use crate::raft::Index;
@@ -208,7 +210,8 @@ fn long_reads_wait_for_readers_who_keep_their_answers() {
     assert_eq!((answer.count, answer.records.len()), (KEYS as u64, KEYS));
 }
 
-/// The reads of one transaction are answered together: they cannot wait for each other.
+/// The reads of one transaction share one response, so a later read must not wait for the memory of an
+/// earlier one to be returned.
 #[test]
 fn one_request_never_waits_for_itself() {
     let mut store = store();
@@ -315,7 +318,8 @@ fn overlapping_removals_do_not_each_visit_every_key() {
 
 #[test]
 fn a_compaction_keeps_only_the_keys_that_its_revision_deleted() {
-    // The format level can be raised before, during or after the sweep.
+    // The cluster's format level, which makes compaction drop deleted values, can be raised before, while or
+    // after the compaction frees old versions.
     for slices_before in [0, 5, 1_000] {
         let mut store = store();
         store.apply(Write::DeleteRange(delete(everything())), WorkId(1));

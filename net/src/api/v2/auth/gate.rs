@@ -207,7 +207,8 @@ fn administer(request: &Request, path: &[u8], claim: Claim, view: View<'_>) -> B
     (outcome, stage.map(|stage| gate(stage) as Box<dyn Exchange>))
 }
 
-/// Attaches the claim, if any, to a request to the replica. Other outcomes are unchanged.
+/// Attaches the caller's identity (`claim`), if any, to a request to the replica. Other outcomes are
+/// unchanged.
 fn on_behalf(claim: Option<&Claim>, outcome: Outcome) -> Outcome {
     match (claim, outcome) {
         (Some(claim), Outcome::Ask(request)) => {

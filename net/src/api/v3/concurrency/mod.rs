@@ -96,7 +96,7 @@ enum Candidacy {
     Confirming,
     /// The call has no key to clean up.
     Over,
-    /// The key is being taken out of the queue; so many tries are left.
+    /// The key is being deleted from the queue. The number is how many attempts are left.
     Leaving(u32),
 }
 
@@ -195,7 +195,8 @@ impl Exchange for Contender {
     }
 
     fn on_stall(&mut self, view: View<'_>) -> Outcome {
-        // A call that has just begun at a member that is cut off times out like any write.
+        // A member that is cut off ends only calls whose key is already in the queue. A call that is still
+        // getting its lease or putting its key times out like any write.
         let is_queued = !matches!(self.stage, Candidacy::Leasing | Candidacy::Entering);
         match view.replica.is_stalled() || is_queued && crate::api::is_long_cut_off(view.replica) {
             true => self.send_away(view),

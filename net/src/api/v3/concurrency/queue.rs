@@ -62,7 +62,8 @@ pub(super) fn adopt(key: &Bytes, revision: i64, value: &Bytes, lease: i64) -> Tx
     Txn { compares: vec![modified(key, revision)], ..proclaim(key, 0, value, lease) }
 }
 
-/// Removes the key of a call that has ended, unless another call has adopted it since this revision.
+/// Deletes the key of a call that has ended, unless another call has rewritten (adopted) the key since
+/// `revision`.
 pub(super) fn abandon(key: &Bytes, revision: i64) -> Txn {
     Txn { compares: vec![modified(key, revision)], ..leave(key, 0) }
 }

@@ -60,7 +60,7 @@ pub(in crate::api::v3) fn leader(
     )
 }
 
-/// Submits a request, and drops the codes of its errors as etcd's services do.
+/// Submits a request. Its errors get the gRPC code `Unknown`, as in etcd's `Lock` and `Election` services.
 fn ask_store<R: Declared + 'static>(
     replica_request: ReplicaRequest,
     then: fn(Option<ResponseHeader>, Answer) -> Result<R, Status>,

@@ -1,9 +1,9 @@
 //! Makes requests to the replica with the caller's credentials.
 //!
-//! A password is checked against this member's state, which needs no log entry and is cached. The caller
-//! then carries the auth revision from before that check. If the state that serves a request has a newer
-//! one, the replica refuses it without effect, and the password is checked again. So a member that lags
-//! accepts no old password.
+//! A password is checked against this member's state, which needs no log entry, and the result is cached.
+//! Requests then carry the auth revision from before that check. If users or roles have changed by the time a
+//! request is served, the replica refuses it without effect, and the password is checked again. So even a
+//! lagging member accepts no outdated password.
 
 use bytes::Bytes;
 use quorra_core::replica::{Credential, Need, Read, Request, Response};
@@ -19,7 +19,7 @@ use crate::api::{View, v2};
 use crate::http::Headers;
 use crate::options::HttpApiOptions;
 
-/// How often a step is tried that concurrent changes can interrupt.
+/// The most attempts at a step that must be repeated after a concurrent change.
 pub(super) const ATTEMPTS_MAX: usize = 8;
 
 /// `Authorization` takes precedence over a certificate, even if it is malformed.
@@ -45,7 +45,7 @@ pub(super) fn credential(
 
 pub(super) struct Client {
     pub(super) port: Port,
-    /// Differs between the requests that this process serves.
+    /// A number that is unique among the requests that this process serves.
     pub(super) number: u64,
     credential: Credential,
     /// The auth revision at which the password was right.

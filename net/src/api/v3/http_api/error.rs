@@ -1,4 +1,4 @@
-//! Every error of the HTTP API: its status, and a message that names the way out.
+//! Every error of the HTTP API: its status, and a message that says how to fix it.
 
 use quorra_core::replica::Failure;
 use quorra_core::store::v3::{self, auth::Refusal};
@@ -32,7 +32,8 @@ pub(super) enum Error {
     NoKey(String),
     #[error("this instance is not registered. GET /services/NAME?all lists the instances")]
     NoInstance,
-    /// With the key's `mod_revision`, or zero.
+    /// `If-Match` or `If-None-Match` has failed. Holds the key's `mod_revision`, or zero if the key is
+    /// absent.
     #[error("the condition does not hold, because {}. Read the key again", describe_key(*.0))]
     Precondition(i64),
     #[error("the request is too large. Store a smaller value, or raise --max-request-bytes")]

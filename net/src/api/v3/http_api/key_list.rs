@@ -85,7 +85,7 @@ impl LazyBody for KeyList {
 }
 
 impl OpenValue {
-    /// Writes about so many bytes. None if the record is complete.
+    /// Writes about `wanted` bytes of the value. Returns what remains, or `None` once the record is complete.
     fn advance(mut self, out: &mut BytesMut, wanted: usize) -> Option<Self> {
         let rest = &self.record.value()[self.written..];
         let length = match self.is_text {

@@ -83,7 +83,8 @@ pub(super) async fn list(
     let mut range = Range { revision, limit, keys_only, ..Range::of(keys) };
     if let Some(next) = after.map(|key| Bytes::from([&key[..], &[0]].concat())) {
         match &mut range.interval {
-            // Nothing is left, but the permission is still checked.
+            // `after` is past the end of the range, so the page is empty. Still send a count-only read, so
+            // that the permission is checked.
             Interval::Between(_, end) if next >= *end => {
                 (range.count_only, range.limit) = (true, 0);
             }
@@ -133,7 +134,8 @@ pub(super) async fn put_with_ttl(
         let current = read.records.first();
         let seen = current.map_or(0, Record::mod_revision);
         if !conditions.hold(seen) {
-            // A user without write permission gets 403, whatever the key's state.
+            // A user without write permission must get 403, whatever the key's state. To check that
+            // permission, submit a put under a condition that never holds.
             let put = vec![Op::Put(put_of(&key, &Bytes::new(), None))];
             transact(client, &interval, vec![conditions::never(&interval)], put).await?;
             return Ok(response::error(&Error::Precondition(seen), read.revision));

@@ -23,7 +23,7 @@ use crate::proto::PutRequest;
 const TIMEOUT: Duration = Duration::from_secs(60);
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 const TTL_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
-/// As in `quorractl catalog register`.
+/// The default TTL of a service instance, the same as in `quorractl catalog register`.
 const INSTANCE_TTL_SECONDS: u64 = 10;
 /// Large enough for the longest valid service name and address.
 const SERVICE_PATH_BYTES_MAX: usize = 1 << 10;
@@ -32,7 +32,7 @@ const DASHBOARD_RECORDS_MAX: u64 = 20_000;
 
 /// A valid request.
 pub(super) struct Operation {
-    /// For services, the keys of their records.
+    /// The keys that the operation concerns. For `/services`, the keys under which the instances are stored.
     pub(super) keys: Interval,
     pub(super) action: Action,
     pub(super) conditions: Conditions,
@@ -226,7 +226,7 @@ fn metadata(body: &[u8]) -> Result<Option<Metadata>, Error> {
     Ok(Some(Record::metadata_of(fields)?))
 }
 
-/// In seconds, rounded up.
+/// The parameter `ttl` in seconds, rounded up.
 fn ttl(query: &Query<'_>) -> Result<Option<u64>, Error> {
     let allowed = Duration::from_secs(1)..=TTL_MAX;
     let ttl = query.duration("ttl", "a duration from 1s to 10y, such as 10s", allowed)?;

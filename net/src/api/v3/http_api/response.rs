@@ -1,7 +1,7 @@
 //! Responses and their headers.
 //!
-//! Values are other people's text, served on the dashboard's origin. No browser may run, sniff or embed
-//! them, and no cache may store them.
+//! Values are untrusted content, served on the same origin as the dashboard. So the headers forbid browsers
+//! to run, sniff or embed them, and caches to store them.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use quorra_core::store::v3::Record;
@@ -11,7 +11,7 @@ use crate::api::v2::json::{number, put_number};
 use crate::grpc::Code;
 use crate::http::{Body, LazyBody, Response};
 
-/// A larger body is made while it is sent.
+/// The largest body that is built at once. A larger one is generated while it is sent.
 pub(super) const EAGER_BYTES_MAX: usize = 4 << 10;
 const PROTECTIONS: [(&str, &str); 4] = [
     ("Cache-Control", "no-store"),

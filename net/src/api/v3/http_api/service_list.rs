@@ -18,7 +18,7 @@ use crate::http::{Body, LazyBody};
 const SLICE_BYTES: usize = 32 << 10;
 /// The memory of a parsed key, beside its text.
 const INSTANCE_BYTES: usize = 256;
-/// Further invalid keys are only counted.
+/// The most invalid keys that a response lists. Further ones are only counted.
 const SKIPPED_MAX: usize = 100;
 /// The length at which a reported invalid key is cut, and also the reason, which may quote the key's value.
 const SKIPPED_CHARACTERS_MAX: usize = 500;
@@ -149,7 +149,7 @@ impl ServiceList {
     }
 }
 
-/// An array between two texts. Each item consists of parts.
+/// The parts of a JSON array, with a text before and after it. Each item is itself a sequence of parts.
 fn array<I: Iterator<Item = String> + 'static>(
     before: String,
     items: impl Iterator<Item = I> + 'static,

@@ -163,7 +163,8 @@ impl Registration {
         match put.perform(client, current.as_ref(), found.revision).await {
             Ok(Attempt::Done(stored)) => Ok(Some((stored.revision, stored.ttl))),
             Ok(Attempt::Refused { .. }) => Ok(None),
-            // The caller may be allowed to write the record, but only to read the health keys.
+            // The caller may be allowed to write the record, but not the status key. Then only delete the
+            // record, so that the drained instance is not listed.
             Err(error) if is_drained && error.is_denial() => {
                 match transact(client, &single(&keys.record), put.compares, vec![unlist]).await? {
                     Attempt::Done(answer) => Ok(Some((answer.revision(), *ttl))),
@@ -183,14 +184,16 @@ async fn has_visible_status(client: &mut Client, keys: &Keys) -> Result<bool, Er
     }
 }
 
-/// The drain key stays, so that a drain outlasts a restart.
+/// Deletes an instance's record and status. The drain key stays, so that the instance is still drained if it
+/// restarts and registers again.
 pub(super) async fn deregister(client: &mut Client, keys: Keys) -> Result<Response, Error> {
     let [record, status] = [&keys.record, &keys.status].map(|it| deletion_of(&single(it)));
     let success = vec![Op::DeleteRange(record.clone()), Op::DeleteRange(status)];
     let answer = match client.write(Write::Txn(Txn { success, ..Txn::default() })).await {
         Err(error) if error.is_denial() => {
             let answer = client.write(Write::DeleteRange(record)).await?;
-            // A drained instance stays registered through its status, and `resume` would list it.
+            // The caller may not delete the status key. A drained instance has only that key, so it would
+            // stay registered, and be listed again when it is resumed. Report the denial in that case.
             if deleted_by(&answer) == 0 && has_visible_status(client, &keys).await? {
                 return Err(error);
             }

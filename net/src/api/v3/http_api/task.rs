@@ -140,7 +140,7 @@ pub(super) struct Task {
     asked: u32,
     awaited: Option<u32>,
     deadline: Option<Instant>,
-    /// The revision of `wait`.
+    /// The revision in the parameter `wait`, after which the request waits for a change.
     waits_after: Option<i64>,
     request_bytes: usize,
     /// Whether a large body is produced under the work limit of each event-loop iteration.

@@ -1,10 +1,11 @@
 //! `?ttl`: a key with a lease of its own.
 //!
-//! The upper half of the lease's ID is a checksum of the key, so any member recognizes it without further
-//! state. No other lease is renewed or revoked, and neither is one to which a client has attached more keys.
+//! The upper half of the lease's ID is a checksum of the key, so any member can recognize the key's own lease
+//! without further state. This module renews or revokes only such leases, and only if no client has attached
+//! other keys to them.
 //!
-//! Only the request that has granted a lease attaches a key to it while it is empty. So a lease that has
-//! lost its key can be revoked without deleting a concurrent write.
+//! A request attaches a key to an empty lease only if it has granted that lease itself. So a lease that has
+//! lost its key stays empty, and revoking it cannot delete a concurrent write.
 
 use bytes::Bytes;
 use quorra_core::replica::{Read, Request, Response};
@@ -75,7 +76,8 @@ impl LeasedPut<'_> {
             Ok(Attempt::Done(it)) => {
                 release_replaced(client, self.key, self.owner, it.revision).await;
             }
-            // The write may still attach the key.
+            // Keep the lease: the write may still be applied, and revoking the lease would then delete the
+            // key.
             Err(Error::UnknownResult(_)) => {}
             _ => release(client, lease).await,
         }

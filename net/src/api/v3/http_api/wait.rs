@@ -86,7 +86,8 @@ impl Wait {
         let began = client.port.inspect(|view| view.now.monotonic).await;
         if !is_stale {
             client.catch_up().await?;
-            // The revision is from before a restore, or from another cluster.
+            // This member has caught up, so a revision beyond its own is from before a restore, or from
+            // another cluster. Report a change, so that the client gets the current data.
             if after > client.port.inspect(|view| view.replica.state().revision()).await {
                 return Ok(Waited::Changed);
             }
@@ -120,7 +121,8 @@ impl Wait {
             }
             let changes = client.port.changes(until).await;
             if changes.is_canceled {
-                // The read that follows reports the reason.
+                // The replica has canceled the watch. The caller reads the keys next, and that read reports
+                // the reason.
                 return Ok(Waited::Changed);
             }
             is_quiet = changes.is_empty();
@@ -130,7 +132,8 @@ impl Wait {
 }
 
 impl Search {
-    /// `is_quiet` means that the timer has fired, so no report of the replica is on its way.
+    /// Continues the search. `is_quiet` means that the last pause ended by its timer and not by a watch
+    /// notification, so no notification is pending.
     fn step(&mut self, is_quiet: bool, view: View<'_>) -> Result<Step, Error> {
         self.check_member(view)?;
         let (store, now) = (view.replica.state().v3(), view.now.monotonic);

@@ -110,8 +110,8 @@ pub(super) fn verdict(standing: &Standing<'_>, view: View<'_>) -> (&'static str,
     ("good", format!("Healthy: {reachable}. {tolerance}"), then)
 }
 
-/// What keeps running members from making progress, each with a description. Effects of a hung disk
-/// are omitted, because that is reported itself.
+/// What keeps running members from making progress, each with a description. The effects of a hung disk are
+/// omitted, because the hung disk is reported separately.
 pub(super) fn obstacles(standing: &Standing<'_>, view: View<'_>) -> Vec<(Obstacle, String)> {
     let name = |id| standing.name(id);
     let described = view.replica.obstacles().filter_map(|obstacle| {

@@ -1,5 +1,7 @@
 //! `ClusterTop`: the sum of every member's `Top`, for a client that reaches only one member, as a
 //! browser does. `host/peer_top.rs` carries the requests to the other members.
+//!
+//! `Top` measures the heaviest prefixes, keys or clients of one member.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -19,7 +21,7 @@ use crate::statistics::Survey;
 /// How long the other members may take after this one has finished.
 const GRACE: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(20);
-/// As many as one member has, so that the response has the same size limit.
+/// The most rows of a response. It equals the limit of one member's `Top`, so that the sum is no larger.
 const ROWS_MAX: usize = 256;
 
 #[derive(Debug)]
@@ -92,8 +94,9 @@ fn sum(results: &[TopResponse], limit: usize) -> ClusterTopResponse {
         for row in &result.rows {
             let new = || Load { name: row.name.clone(), error: Some(error), ..Load::default() };
             let sum = sums.entry(&row.name).or_insert_with(new);
-            // `sum.error` began with each member's error margin for names that it did not count. This member
-            // did count the name, so use the row's margin instead.
+            // `result.error` is a member's error margin for names that it has no row for, and `sum.error`
+            // began as the total of those margins. This result does have a row, so replace its margin by the
+            // row's.
             sum.error = sum.error.map(|it| (it - result.error.unwrap_or(0.0)).max(0.0));
             add(&mut sum.error, row.error);
             add(&mut sum.writes, row.writes);

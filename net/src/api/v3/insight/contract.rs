@@ -75,7 +75,7 @@ fn service(name: &str, methods: &[Method], source: &str) -> String {
     file
 }
 
-/// Notes a message and all that it holds; returns its name.
+/// Adds a message and its nested types to `all`, and returns the message's name.
 fn gather(message: &Descriptor, all: &mut BTreeMap<&str, &[Field]>) -> &'static str {
     all.insert(message.name, message.fields);
     for field in message.fields {

@@ -364,7 +364,7 @@ fn memory_limit(seen: &Seen<'_>) -> Option<Finding> {
     })
 }
 
-/// What only this member knows of itself.
+/// The findings about this member's process, which the other members cannot see.
 fn of_process(standing: &Standing<'_>, view: View<'_>, found: &mut Vec<Finding>) {
     let name = standing.name(view.replica.status().member);
     if let Some(split) = view.statistics.split.describe(view.replica) {

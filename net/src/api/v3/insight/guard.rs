@@ -45,8 +45,8 @@ impl Right {
 pub(super) struct Guard {
     right: Right,
     v3: Credential,
-    /// The v2 credentials. For calls open to any v3 user, they may also be a v3 password: getting a
-    /// token needs a leader, and checking a password does not.
+    /// The v2 credentials. For calls open to any v3 user, they may instead be a v3 user's name and password.
+    /// That keeps these calls usable without a leader, which getting a token would need.
     said: Said,
 }
 

@@ -126,7 +126,7 @@ struct Call<Q: Query> {
     permit: Option<Rc<()>>,
     /// None unless the call reads keys. Only such calls count against client limits.
     scan: Option<Scan>,
-    /// It has made a request to the replica that client limits apply to.
+    /// The call has already made a request to the replica, which is where client limits are enforced.
     is_admitted: bool,
 }
 
@@ -301,7 +301,7 @@ impl<Q: Query> Exchange for Call<Q> {
     }
 }
 
-/// A number that was asked for, within its bound; the default for zero or less.
+/// A requested number, capped at `most`. Zero or less selects `default`.
 fn bounded(asked: i64, default: usize, most: usize) -> usize {
     if asked <= 0 { default } else { usize::try_from(asked).map_or(most, |it| it.min(most)) }
 }

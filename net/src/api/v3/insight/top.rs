@@ -1,5 +1,7 @@
-//! `top`: the heaviest prefixes, keys or clients. The call is the measurement: it counts this
-//! member's requests for a while, or scans its keys, and nothing is left when its caller has gone.
+//! `Top`: the heaviest prefixes, keys or clients.
+//!
+//! Measuring happens only during a call, which counts this member's requests for a while, or scans its keys.
+//! No state remains after the call ends.
 
 use std::cell::RefCell;
 use std::cmp::Reverse;

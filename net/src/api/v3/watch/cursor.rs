@@ -18,7 +18,8 @@ use crate::proto::{Header, WatchAnswer};
 enum Stage {
     /// The replica has not registered it yet.
     New,
-    /// It reads what happened before it began, or lags far behind: many revisions at a time.
+    /// It replays revisions from before its creation, or lags far behind, and so reads many revisions at a
+    /// time.
     Behind,
     /// It is synced, and gets each revision as that is applied.
     Live,
@@ -27,7 +28,8 @@ enum Stage {
 }
 
 /// # Invariants
-/// - All events before `next` were sent. For a live watch without `start`, so were all visible ones.
+/// - All events before revision `next` were sent. If the watch is live and `start` is `None`, so were all
+///   events up to the newest revision that watches may read.
 #[derive(Debug)]
 pub(super) struct Cursor {
     /// Shared with the store.
@@ -47,7 +49,7 @@ pub(super) struct Cursor {
 const LAG_MAX: i64 = 1_000;
 
 impl Cursor {
-    /// From `start` on; zero is the next revision.
+    /// Creates a watch that begins at revision `start`. Zero means the store's next revision.
     pub(super) fn new(interval: Arc<Interval>, options: Options, start: i64) -> Self {
         let stage = Stage::New;
         Self {

@@ -57,7 +57,7 @@ impl Selection {
     }
 }
 
-/// The result of one pull.
+/// The result of one call of `next_slice`.
 #[derive(Default)]
 pub(super) struct Slice {
     pub(super) bytes: Bytes,
@@ -78,7 +78,7 @@ pub(super) struct LargeResponse {
     measured: usize,
     /// The length of the current message's events so far.
     measured_bytes: usize,
-    /// None while a message is measured. Then the bytes before its events, until they are sent.
+    /// None while a message is being measured. Afterwards, the unsent bytes that precede its events.
     head: Option<BytesMut>,
 }
 
@@ -88,7 +88,7 @@ impl LargeResponse {
         Self { revision, selection, answer, sent: 0, measured: 0, measured_bytes: 0, head: None }
     }
 
-    /// Whether a message was announced, and is not complete.
+    /// Whether a message has begun with its length, and is not completely sent.
     pub(super) fn is_within_message(&self) -> bool {
         self.head.is_some()
     }

@@ -67,9 +67,8 @@ mod reasons {
 /// A stream of watches.
 ///
 /// # Invariants
-/// - A cursor is in `awake` once while it has something to read. (One that was forgotten may still
-///   be there.)
-/// - A cursor that is not live is in `late`. (Other cursors may still be there.)
+/// - A watch with events to read is in `awake` exactly once. The ID of a removed watch may still be there.
+/// - A watch that is not *live* (caught up with the store) is in `late`. Live ones may still be there.
 #[derive(Debug)]
 struct Watches {
     stream: Stream,

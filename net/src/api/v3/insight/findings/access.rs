@@ -1,4 +1,6 @@
-//! The finding `open-access`. Each API has users of its own. Only a member itself knows where it
+//! The finding `open-access`: an API can be used without authentication.
+//!
+//! The v2 and v3 APIs have separate users. A member reports only on itself, because no other knows where it
 //! listens, whether it requires a certificate there, and whether it serves v2.
 
 use super::{Finding, Level, Standing, host, is_local};

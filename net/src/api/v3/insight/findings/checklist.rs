@@ -9,9 +9,10 @@ pub(super) fn all(view: View<'_>) -> impl Iterator<Item = Finding> + use<> {
 
 fn auth_disabled(view: View<'_>) -> Option<Finding> {
     let (v3, v2) = (view.replica.state().v3_auth(), view.replica.state().v2().auth());
-    // `quorractl init` issues this certificate. Other names may only be meant for TLS, as in Kubernetes.
+    // A client certificate for `root`, as `quorractl init` issues it, suggests that authentication is
+    // intended. A certificate with another name may be meant only for TLS, as in Kubernetes.
     let is_called_by_root = view.identity.is_some_and(|it| it.common_name == "root");
-    // An open v2 API beside v3 authentication is the finding `open-access`.
+    // With v3 authentication enabled, an unprotected v2 API is reported by the finding `open-access` instead.
     let (api, mend) = if v3.is_enabled() {
         return None;
     } else if v3.user("root").is_some() {

@@ -10,8 +10,8 @@ pub(super) fn disputes(standing: &Standing<'_>, view: View<'_>) -> Vec<Finding> 
     let finding = |it: &Explanation| Finding {
         id: if it.outcome == Outcome::Split { "split-brain" } else { "history-yielded" },
         level: if it.is_over { Level::Advice } else { Level::Bad },
-        // If this side has won, the finding concerns the other side's members. They may be missing from this
-        // member's list, so only the evidence names them.
+        // If this member's history was chosen over the other, the finding concerns the members of the other
+        // history. They may be missing from this member's list, so only the evidence names them.
         about: (it.outcome != Outcome::Won).then(|| standing.name(view.replica.id())),
         what: it.summary.clone() + if it.is_over { ", as of its last contact" } else { "" },
         evidence: it.evidence.clone(),

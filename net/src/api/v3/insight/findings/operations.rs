@@ -1,4 +1,4 @@
-//! The findings about a live import.
+//! The findings about a live import, which copies a running etcd cluster (the *source*) into this one.
 
 use quorra_core::limits::IMPORT_GRACE_SECONDS;
 use quorra_core::store::live_import::Phase;
@@ -97,7 +97,8 @@ pub(super) fn import_second_writer(view: View<'_>) -> Option<Finding> {
         ),
         count => (
             "The source of the import has accepted writes since the switch",
-            // Every user may read the findings, but not every key.
+            // Name no keys while authentication is enabled: every user may read the findings, but not every
+            // key.
             match view.replica.state().v3_auth().is_enabled() {
                 true => format!("Revisions made there: {count}."),
                 false => format!(

@@ -4,7 +4,7 @@ use super::{Duration, Finding, Level, Standing, View};
 
 const RECENT: Duration = Duration::from_secs(60);
 
-/// It does not name the client, because every user may read findings.
+/// The finding does not name the limited client, because every user may read findings.
 pub(super) fn client_limited(standing: &Standing<'_>, view: View<'_>) -> Option<Finding> {
     view.statistics.throttled.last().filter(|last| view.now.monotonic.since(*last) < RECENT)?;
     let name = standing.name(view.replica.id());
