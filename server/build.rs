@@ -1,5 +1,7 @@
-//! Records the commit that is being built, for `--version` and `quorra_build_info`. It also chooses the
-//! side of `src/system/os`, and links the allocator's settings into the binary.
+//! Records the commit that is being built, for `--version` and `quorra_build_info`.
+//!
+//! It also selects the Linux or the portable implementation of `src/system/os`, and links the allocator's
+//! settings into the binary.
 //!
 //! A build from a source archive has no git history. It can set `QUORRA_COMMIT` instead.
 
@@ -7,7 +9,8 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::{env, fs};
 
-/// The version that peers are sent has a limited length.
+/// The commit hash is cut to this length, because it is part of the version text that is sent to peers, whose
+/// length is limited.
 const COMMIT_CHARACTERS: usize = 7;
 /// The commit is read again only when these change. Otherwise every commit would cost a build of this crate.
 const SOURCES: [&str; 5] = ["src", "../core/src", "../net/src", "../net/ui", "../Cargo.lock"];

@@ -25,9 +25,9 @@ pub struct Span {
     pub span_id: u64,
     /// The client's span; none at the root of a trace.
     pub parent_id: Option<u64>,
-    /// As gRPC names it: `etcdserverpb.KV`.
+    /// The gRPC service name, such as `etcdserverpb.KV`.
     pub service: &'static str,
-    /// As gRPC names it: `Put`.
+    /// The gRPC method name, such as `Put`.
     pub method: &'static str,
     /// When the call began.
     pub start: WallTime,
@@ -53,7 +53,7 @@ impl Tracer {
         Self { sampling_rate, random: Random::new(seed).into(), ended: RefCell::default() }
     }
 
-    /// A call begins: its span, if it is sampled.
+    /// Starts the span of a new call. `None` if the call is not sampled.
     pub(crate) fn begin(
         &self,
         (service, method): (&'static str, &'static str),

@@ -28,8 +28,8 @@ use crate::statistics::Step;
 const BYTES_MAX: usize = 1 << 20;
 /// How long clients may be read from in a turn.
 const TIME_MAX: Duration = Duration::from_millis(2);
-/// The time into a turn after which it stops sending long responses, if it has few other clients. It is short
-/// because a client's write takes three turns, and is delayed in each.
+/// How long after its start a turn with few ordinary clients stops sending long responses. The time is short
+/// because a client's write takes three turns, and long responses delay each of them.
 const BULK_TIME_MAX: Duration = Duration::from_micros(250);
 
 /// Connections that are ready for I/O. The driver must not add one that is already queued.
@@ -97,8 +97,9 @@ pub trait Driver {
 /// # Errors
 /// The driver's.
 pub fn gather<D: Driver>(driver: &mut D, now: Now) -> Result<(), D::Error> {
-    // Checked first: input from peers and the disk creates work for the flush, which is no reason
-    // to check every timer. If that input makes a timer due, the next turn starts at once.
+    // Read the deadline before any input. Input from peers and the disk creates work for the flush, which
+    // would make the machine look due and cause a needless check of every timer. If that input does make a
+    // timer due, the next turn starts at once.
     let is_due = driver.machine().deadline() <= now.monotonic;
     for _ in 0..driver.ready().members.len() {
         if let Some(id) = driver.ready().members.pop_front() {
@@ -120,7 +121,7 @@ pub fn gather<D: Driver>(driver: &mut D, now: Now) -> Result<(), D::Error> {
     Ok(())
 }
 
-/// Each ready client once, until the turn's budget is spent.
+/// Serves each ready client once, until the turn's time or byte budget is spent.
 fn serve_clients<D: Driver>(driver: &mut D, now: Now) -> Result<(), D::Error> {
     let until = now.monotonic + TIME_MAX;
     let mut received = 0;

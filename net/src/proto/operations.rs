@@ -2,8 +2,8 @@
 
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
-/// How many operations and conditions an encoded `TxnRequest` holds, with those of the transactions within it. None
-/// if it is malformed.
+/// Counts the operations and comparisons of an encoded `TxnRequest`, including those of nested transactions.
+/// `None` if the request is malformed.
 #[must_use]
 pub fn operations(transaction: &[u8]) -> Option<usize> {
     let mut count = 0;

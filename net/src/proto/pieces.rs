@@ -1,4 +1,7 @@
-//! Answers that hold many records, encoded at once or as the connection drains.
+//! Encodes responses that hold many *records* (the store's key-value pairs).
+//!
+//! A small response is encoded at once. In a large one, the lists are *deferred*: they are encoded bit by
+//! bit, as the connection sends the earlier bytes.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -20,7 +23,7 @@ pub struct Place {
     pub field: u8,
     /// Which fields of the record are included.
     pub detail: Detail,
-    /// Whether it is the first of its list.
+    /// Whether the record is the first of its list.
     pub first: bool,
 }
 
@@ -128,7 +131,8 @@ impl LazyBody for Pieces {
     }
 }
 
-/// Takes an answer's parts in order, and encodes records now or later.
+/// Builds a response from its parts, in order. Records are encoded at once if the response is small, and
+/// deferred otherwise.
 pub struct PieceWriter {
     /// The bytes written since the last deferred list.
     pub out: BytesMut,
@@ -153,7 +157,7 @@ impl PieceWriter {
         Self { out, pieces: VecDeque::new(), lazy, held_bytes: 0, write_record }
     }
 
-    /// Appends a list of records. The caller writes any enclosing syntax.
+    /// Appends a list of records. The caller writes any syntax around the list, such as JSON's brackets.
     pub fn records(&mut self, field: u8, records: Records, detail: Detail) {
         let mut place = Place { field, detail, first: true };
         if self.lazy {

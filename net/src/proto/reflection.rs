@@ -1,4 +1,5 @@
-//! The messages of gRPC's server reflection, and as much of protobuf's descriptors as ours need.
+//! The messages of gRPC's server reflection, and the subset of protobuf's descriptor messages that is needed
+//! to describe Quorra's API.
 
 use bytes::Bytes;
 
@@ -58,7 +59,8 @@ messages! {
     }
 }
 
-// These are proto2: where a zero has to be sent, the field is an option.
+// The descriptor messages are proto2, where a zero differs from an absent field. Our proto3 encoding omits
+// zeros, so a field whose zero has to be sent is declared as an `Option`.
 messages! {
     package "google.protobuf";
 

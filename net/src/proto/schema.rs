@@ -4,7 +4,7 @@ use std::fmt;
 
 use bytes::Bytes;
 
-/// A message that knows its declaration, and whose fields can be reached by their numbers.
+/// A protobuf message type that has a `Descriptor`, and whose fields can be accessed by field number.
 pub trait Declared: prost::Message + fmt::Debug {
     /// The declaration of this type.
     fn declaration() -> &'static Descriptor
@@ -14,12 +14,12 @@ pub trait Declared: prost::Message + fmt::Debug {
     /// Like `declaration`, but callable on a trait object.
     fn descriptor(&self) -> &'static Descriptor;
 
-    /// What a field holds. None if it would not be sent: it is zero or empty, or another of its
-    /// oneof is set.
+    /// The value of the field `number`. `None` if the field would not be encoded: it is zero or empty, or
+    /// another field of its oneof is set.
     fn value(&self, number: u32) -> Option<Value<'_>>;
 
-    /// Where a field's next value goes: a list grows by one, a oneof becomes this field. None if
-    /// there is no such field.
+    /// The place to store a decoded value of the field `number`, or `None` if there is no such field. A
+    /// repeated field gets a new element, and a oneof switches to this field.
     fn slot(&mut self, number: u32) -> Option<Slot<'_>>;
 
     /// The message as protobuf.
@@ -33,7 +33,7 @@ pub struct Descriptor {
     pub package: &'static str,
     /// The name within the package, such as `PutRequest`.
     pub name: &'static str,
-    /// In the order in which they are written; at most 32.
+    /// The fields, in the order in which they are encoded. There are at most 32.
     pub fields: &'static [Field],
 }
 
@@ -55,7 +55,7 @@ pub struct Field {
 }
 
 impl Field {
-    /// Its other name in JSON, as ASCII: `rangeEnd` for `range_end`.
+    /// The field's name in camel case, which JSON may use too, as ASCII bytes: `rangeEnd` for `range_end`.
     pub fn camel_case(&self) -> impl Iterator<Item = u8> {
         let before = std::iter::once(0).chain(self.name.bytes());
         before.zip(self.name.bytes()).filter_map(|pair| match pair {
@@ -83,7 +83,8 @@ pub enum FieldKind {
     Message(fn() -> &'static Descriptor),
 }
 
-/// The declaration of an enum. A field of it may hold any number, also one of a later release.
+/// The declaration of an enum. A field of this type may also hold an undeclared number, such as one that a
+/// later release has added.
 #[derive(Debug)]
 pub struct Enumeration {
     /// The package, such as `etcdserverpb`.
@@ -95,20 +96,20 @@ pub struct Enumeration {
 }
 
 impl Enumeration {
-    /// What a number is called, if it is declared.
+    /// The name of the enum value with this number, if there is one.
     #[must_use]
     pub fn name_of(&self, number: i32) -> Option<&'static str> {
         self.values.iter().find(|(_, known)| *known == number).map(|(name, _)| *name)
     }
 
-    /// What a name stands for, if it is declared.
+    /// The number of the enum value with this name, if there is one.
     #[must_use]
     pub fn number_of(&self, name: &str) -> Option<i32> {
         self.values.iter().find(|(known, _)| *known == name).map(|(_, number)| *number)
     }
 }
 
-/// What a field holds. An enum is its number.
+/// The value of a field. An enum value is represented by its number.
 #[derive(Debug)]
 #[allow(missing_docs, reason = "protobuf's own names")]
 pub enum Value<'a> {

@@ -30,7 +30,8 @@ pub struct WatchAnswer {
 }
 
 impl WatchAnswer {
-    /// Appends the answer behind a gRPC prefix; `events` are what [`put_event`] has written.
+    /// Appends the gRPC length prefix and the response. `events` are the bytes that [`put_event`] has
+    /// written.
     pub fn put(&self, out: &mut BytesMut, events: &[u8]) {
         let bytes = self.bytes() + events.len();
         out.reserve(grpc::PREFIX_BYTES + bytes);
@@ -39,7 +40,7 @@ impl WatchAnswer {
         out.put_slice(events);
     }
 
-    /// Appends everything before the events, which have this length.
+    /// Like `put`, but without the events. The caller must send `events_bytes` bytes of events next.
     pub(crate) fn put_head(&self, out: &mut BytesMut, events_bytes: usize) {
         grpc::put_prefix(out, self.bytes() + events_bytes);
         self.put_fields(out);
@@ -69,7 +70,7 @@ impl WatchAnswer {
     }
 }
 
-/// Appends one `mvccpb.Event`. The pair of a deletion has only the key and the revision.
+/// Appends one `mvccpb.Event`. For a deletion, its `KeyValue` has only the key and the revision.
 pub fn put_event(out: &mut BytesMut, change: Change<'_>, previous: Option<&Record>) {
     const EVENTS: u8 = 11;
     let (record, revision) = (change.record, change.revision as u64);

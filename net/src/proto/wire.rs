@@ -1,4 +1,5 @@
-//! Protobuf's wire format, as far as answers need it: sizes, and writers that match them.
+//! The parts of protobuf's wire format that responses need: functions that write a field, and functions that
+//! compute its encoded size.
 //!
 //! Zero values are left out (proto3), by sizes and writers alike.
 
@@ -11,7 +12,8 @@ pub(super) fn put_varint(out: &mut BytesMut, value: u64) {
     if value < 0x80 { out.put_u8(value as u8) } else { put_long_varint(out, value) }
 }
 
-/// Appends all bytes at once, for speed: every header has two IDs of up to ten bytes.
+/// Appends a varint of several bytes with one copy, instead of byte by byte. Speed matters here, because
+/// every response header has two IDs of up to ten bytes.
 fn put_long_varint(out: &mut BytesMut, value: u64) {
     let mut bytes: [u8; 10] = std::array::from_fn(|place| (value >> (7 * place)) as u8 | 0x80);
     let length = varint_bytes(value);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use quorra_core::random::Random;
 use quorra_core::time::{Duration, Instant};
 
-/// The present list. Its order is the order in which endpoints are tried.
+/// The current endpoints, in the order in which they are tried.
 #[derive(Debug)]
 pub(super) struct Endpoints {
     list: Vec<Endpoint>,

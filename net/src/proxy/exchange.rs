@@ -38,7 +38,7 @@ pub(super) struct Exchange {
     began: Now,
     /// How many endpoints there were to try.
     endpoints: usize,
-    /// Those that were not tried yet.
+    /// The endpoints that have not been tried yet.
     untried: VecDeque<Arc<str>>,
     progress: Progress,
 }
@@ -59,7 +59,7 @@ enum Progress {
     /// The endpoint has sent its headers. They are forwarded with the first body byte, because etcd's proxy
     /// also delays a watch's headers until its first event.
     Head(Head),
-    /// The client gets the body.
+    /// The headers have been forwarded, and the body is being streamed to the client.
     Body,
 }
 

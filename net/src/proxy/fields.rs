@@ -1,4 +1,4 @@
-//! Which header fields pass a proxy, and which end at it.
+//! Decides which HTTP headers the proxy forwards, and which it drops.
 
 use crate::http::{Headers, Request};
 
@@ -16,11 +16,12 @@ const HOP_BY_HOP: [&str; 10] = [
     "upgrade",
 ];
 
-/// The fields of a request as an endpoint gets them. `remote` is the client's address; `authority`
-/// stands in for a host that the client did not name.
+/// The request headers to forward to an endpoint. `remote` is the client's address. `authority` becomes the
+/// `Host` header if the client sent none.
 pub(super) fn of_request(request: &Request, remote: Option<&str>, authority: &str) -> Headers {
     let own = |name: &[u8]| {
-        // The whole body is sent at once, with its length.
+        // The proxy sends the whole body at once with its own `Content-Length`, so `Expect` is not needed.
+        // `X-Forwarded-For` is rebuilt below.
         is(name, "content-length") || is(name, "expect") || is(name, "x-forwarded-for")
     };
     let mut passed = passing(&request.headers, own);

@@ -12,8 +12,8 @@ use crate::go::http::{bad_request, cleaned, decoded, method_not_allowed, moved};
 use crate::grpc::{Code, Status};
 use crate::http::{Method, Request, Response};
 
-/// A request that has passed this many proxies is assumed to be in a loop, in which each hop uses two
-/// sockets.
+/// A request that has passed this many proxies is assumed to be in a forwarding loop, and is refused.
+/// Otherwise it would use two more sockets with every hop.
 const HOPS_MAX: usize = 16;
 
 /// Decides whether a request is handled locally or forwarded.

@@ -48,7 +48,7 @@ impl Lines {
         wanted
     }
 
-    /// An attempt to open a connection is over.
+    /// Records that a dial to this endpoint has succeeded or failed.
     pub(super) fn dialed(&mut self, url: &str) {
         if let Some(line) = self.lines.get_mut(url) {
             line.dialing -= 1;
@@ -89,7 +89,7 @@ impl Lines {
         room
     }
 
-    /// An idle connection is gone.
+    /// Removes a closed connection from the idle pool.
     pub(super) fn lose(&mut self, url: &str, connection: ConnectionId) {
         if let Some(line) = self.lines.get_mut(url) {
             let before = line.idle.len();
@@ -99,7 +99,7 @@ impl Lines {
         self.tidy(url);
     }
 
-    /// Gives up the idle connections of endpoints that are not `wanted`.
+    /// Removes and returns the idle connections of the endpoints that are not `wanted`.
     pub(super) fn release(&mut self, wanted: impl Fn(&str) -> bool) -> Vec<ConnectionId> {
         let mut released = Vec::new();
         for (url, line) in &mut self.lines {

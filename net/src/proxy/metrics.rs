@@ -33,14 +33,14 @@ pub(super) struct Metrics {
 
 #[derive(Debug, Default)]
 struct Histogram {
-    /// How many took no longer than the bucket's bound.
+    /// For each bucket, the number of requests that took no longer than its bound.
     buckets: [u64; BUCKETS as usize],
     count: u64,
     sum: Duration,
 }
 
 impl Metrics {
-    /// A request that is to be passed on.
+    /// Counts a request that is to be forwarded.
     pub(super) fn incoming(&mut self, method: &Method) {
         *self.incoming.entry(name(method)).or_default() += 1;
     }
@@ -55,7 +55,7 @@ impl Metrics {
         *self.dropped.entry((name(method), why)).or_default() += 1;
     }
 
-    /// In Prometheus's text format. A family appears with its first series, as in etcd.
+    /// The metrics in Prometheus's text format. As in etcd, a metric is omitted until it has a value.
     pub(super) fn text(&self) -> String {
         let mut text = String::new();
         let out = &mut text;

@@ -116,7 +116,7 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// A proxy that asks these peers for its endpoints first.
+    /// Creates a proxy. It gets its first endpoints by requesting the member list from `peer_urls`.
     #[must_use]
     pub fn new(options: Options, peer_urls: Vec<String>, now: Now) -> Self {
         Self {

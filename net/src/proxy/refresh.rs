@@ -57,7 +57,7 @@ pub(super) struct Learned {
 }
 
 impl Refresh {
-    /// A refresh is due at once.
+    /// Creates the state, with the first refresh due at once.
     pub(super) fn new(peers: Vec<String>, interval: Duration, now: Instant) -> Self {
         Self { peers, interval, state: Round::Resting(now), complained: false }
     }

@@ -108,7 +108,7 @@ impl World {
         connection
     }
 
-    /// A new client that sends this.
+    /// Connects a new client, which sends `request`.
     fn ask(&mut self, request: &str) -> ConnectionId {
         let id = self.client();
         self.receive(id, request);
@@ -497,7 +497,7 @@ fn what_waits_for_endpoints_is_bounded() {
     assert_eq!(world.take(next), "", "it waits");
 }
 
-/// Regression test: the proxy busy-looped on an incomplete head.
+/// Regression test: the proxy busy-looped while it had received only a part of the HTTP headers.
 #[test]
 fn half_a_head_is_no_work() {
     let mut world = World::with_endpoints(&[A]);

@@ -1,4 +1,5 @@
-//! The connections that a proxy opens: to endpoints for its clients, to peers for itself.
+//! The connections that a proxy opens: to members' client URLs (*endpoints*) to forward requests, and to
+//! their peer URLs to fetch the member list.
 //!
 //! An *exchange* is one client request with its response. The proxy does no I/O itself: it queues actions for
 //! the *driver*, which owns the sockets.

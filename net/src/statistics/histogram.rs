@@ -11,7 +11,7 @@ use quorra_core::time::Duration;
 pub struct Histogram {
     /// Ascending, in nanoseconds.
     bounds: &'static [u64],
-    /// One for each bound, and one for what is above all of them.
+    /// The count of each bucket: one per bound, and a last one for durations above all bounds.
     counts: Vec<Cell<u64>>,
     total_nanos: Cell<u64>,
 }

@@ -35,8 +35,8 @@ pub struct Vitals {
     pub round_trips: Vec<(MemberId, u64)>,
     /// Its monotonic time when it sent this report.
     pub said: u64,
-    /// The `said` of the receiver's last report, and the nanoseconds since that arrived. The receiver
-    /// computes the round-trip time from them.
+    /// An echo of the last report that the sender got from the receiver: its `said` field, and the
+    /// nanoseconds since it arrived. The receiver computes the round-trip time from them.
     pub heard: Option<(u64, u64)>,
     /// `None` if the member has no memory limit. It is encoded separately after the other fields, and sent
     /// only to peers that support format level 2 (the version of Quorra's formats) or higher.

@@ -140,14 +140,14 @@ pub struct Statistics {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SetAsideState {
-    /// Unique in its data directory.
+    /// Identifies this set of files within the member's data directory.
     pub number: u64,
     /// How many files it has.
     pub files: u64,
     /// True if the state was replaced because a quorum had another state hash, and false if its files are
     /// damaged.
     pub is_outvoted: bool,
-    /// Where it is.
+    /// The directory that holds the files.
     pub directory: String,
     /// The shell command that exports it.
     pub export_command: String,

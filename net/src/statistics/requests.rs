@@ -150,7 +150,7 @@ impl Versions {
         known[place].1[usize::from(is_stream)].count();
     }
 
-    /// Each version with its calls and its streams.
+    /// Each client version, with its numbers of unary calls and of streams.
     #[must_use]
     pub fn all(&self) -> Vec<(String, [u64; 2])> {
         let known = self.0.borrow();
@@ -188,9 +188,9 @@ static KEYS: [u64; 13] = doubling(500_000);
 /// The requests for v2 keys with one method. As in etcd, malformed requests are not counted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeysCount {
-    /// All of them.
+    /// The number of requests received.
     pub received: Counter,
-    /// Those refused with a status of [`REFUSALS`], in its order.
+    /// The number of failed requests for each status, indexed like [`REFUSALS`].
     pub refused: [Counter; 6],
     /// The latency of successful requests, except watches.
     pub successful: Histogram,

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-/// Adds `latest` to a ring of at most `most`.
+/// Appends `latest`. If the ring already has `most` elements, its oldest one is dropped.
 pub(super) fn push<T>(ring: &mut VecDeque<T>, most: usize, latest: T) {
     if ring.len() >= most {
         ring.pop_front();

@@ -64,7 +64,7 @@ impl Roster {
         })
     }
 
-    /// The change of a member at that time, as a sentence.
+    /// Describes in a sentence how `member` was added, promoted or removed at `time`.
     pub(super) fn describe(&self, time: WallTime, member: MemberId, name: &str) -> Option<String> {
         let (.., change) = self.changes.iter().find(|(at, id, _)| (*at, *id) == (time, member))?;
         let name = self.former_name(member).filter(|name| !name.is_empty()).unwrap_or(name);

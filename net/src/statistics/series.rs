@@ -14,8 +14,8 @@ const SECONDS_MAX: usize = 900;
 /// Seconds per sample in the 24-hour ring.
 const DAY_INTERVAL: usize = 30;
 const DAY_MAX: usize = 2_880;
-/// The limits on a line's points and on each value, chosen so that all lines fit a 256 KiB response, even as
-/// JSON.
+/// The limits on the number of points of a plotted metric, and on each value. They are chosen so that all
+/// metrics fit a 256 KiB response, even as JSON.
 const POINTS_MAX: usize = 960;
 const VALUE_MAX: f64 = 999_999_999.0;
 const FIGURES: usize = Figure::ALL.len();
@@ -149,7 +149,8 @@ pub struct Series {
     before: Option<(Instant, [f64; FIGURES])>,
 }
 
-// No sample is NaN, because readings are at least a second apart.
+// `Eq` holds because no sample is NaN: a rate is divided by the time between two readings, which is at least
+// a second.
 impl Eq for Series {}
 
 impl Series {
@@ -179,7 +180,8 @@ impl Series {
         }
     }
 
-    /// The period from `ago` (zero means 15 minutes) to `before` milliseconds ago.
+    /// The samples of the period that began `ago` milliseconds ago, and ended `before` milliseconds ago. An
+    /// `ago` of zero means 15 minutes.
     ///
     /// The resolution is the finest that 960 points allow: 1 second within the last 15 minutes, 30 seconds
     /// for any 8 hours, and 90 seconds for the whole day.

@@ -30,7 +30,7 @@ pub(crate) struct Sizes {
     pub(crate) bytes: u64,
     depth: usize,
     next: Bytes,
-    /// Prefixes that may have further keys; each lies within the one before.
+    /// The prefixes under which the scan may still find keys. Each one extends the previous one.
     open: Vec<Size>,
 }
 

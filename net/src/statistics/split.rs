@@ -35,18 +35,19 @@ struct Foreign {
     /// What the peer reports about its history. `None` for version 0.2.0, whose handshake shows only that it
     /// has a different cluster key (the secret that members share).
     holds: Option<Standing>,
-    /// One side, this member or the peer, was restored, and waits until a quorum reports the other side's
-    /// history.
+    /// The conflict is not confirmed yet: one side (this member or the peer) was restored, and is waiting
+    /// until a quorum reports the other side's history.
     is_unconfirmed: bool,
 }
 
 /// A description of a split for the operator.
 pub(crate) struct Description {
     pub(crate) summary: String,
-    /// Which side holds what.
+    /// A text that says what data each side of the split has.
     pub(crate) holdings: String,
     pub(crate) advice: String,
-    /// All peers concerned are only unconfirmed, so the split may end without an operator.
+    /// No peer's conflict is confirmed yet (see `Foreign::is_unconfirmed`), so the split may end without an
+    /// operator.
     pub(crate) is_waiting: bool,
 }
 
@@ -63,7 +64,7 @@ impl Split {
         before.is_none_or(|before| before.is_unconfirmed != is_unconfirmed)
     }
 
-    /// The peer has proven that it belongs to this cluster.
+    /// Forgets a peer, once it has proven that it belongs to this cluster.
     pub(crate) fn remove(&mut self, peer: MemberId) {
         self.peers.remove(&peer);
     }
@@ -130,7 +131,8 @@ impl Split {
     }
 }
 
-/// Whether a restored member faces a history that may or may not have begun with the same restore.
+/// Whether this restored member may just be starting later than the peer. The peer does not report which
+/// state its history began with, so that may have been the same restore.
 fn may_be_late(ours: Standing, theirs: Standing) -> bool {
     matches!((ours.stage, theirs.stage), (Stage::Initial { .. }, Stage::Member { .. }))
         && ours.is_restored()

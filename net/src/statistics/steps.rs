@@ -26,7 +26,7 @@ impl Step {
         (Self::Flush, "flush"),
         (Self::Actions, "actions"),
     ];
-    /// No step should take longer.
+    /// A phase that takes longer than this counts as slow.
     pub const LONGEST: Duration = Duration::from_millis(5);
 
     /// The name used in logs and metrics.
@@ -39,9 +39,9 @@ impl Step {
 /// The statistics of one phase.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Seen {
-    /// How many took longer than [`Step::LONGEST`].
+    /// How many runs of the phase took longer than [`Step::LONGEST`].
     pub slow: u64,
-    /// The longest.
+    /// The duration of the longest run.
     pub longest: Duration,
 }
 

@@ -16,7 +16,7 @@ const SINGLE_PEER_MAX: usize = 8;
 pub(crate) struct Survey {
     /// The only peer that gets the request. None if all do.
     pub(crate) peer: Option<MemberId>,
-    /// An encoded `TopRequest`, or a tagged `SeriesRequest`.
+    /// An encoded `TopRequest`, or an encoded `SeriesRequest` with a tag that tells it from a `TopRequest`.
     pub(crate) request: Vec<u8>,
     /// Identifies the responses. None until the request is sent.
     pub(crate) number: Option<u64>,

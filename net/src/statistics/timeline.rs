@@ -19,7 +19,8 @@ const REIGNS_MAX: usize = 256;
 const EVENTS_MAX: usize = 4_096;
 const _: () =
     assert!(REIGNS_MAX * size_of::<Reign>() + EVENTS_MAX * size_of::<Event>() <= 256 << 10);
-/// The limits of an excerpt, and the estimated size of one formatted row without the member's name.
+/// The limits of one page of the timeline (an `Excerpt`), and the estimated size of one formatted row without
+/// the member's name.
 const EXCERPT_ROWS: usize = 1_000;
 const EXCERPT_BYTES: usize = 240 << 10;
 const ROW_BYTES: usize = 192;
@@ -79,7 +80,8 @@ impl Event {
         self.kind == Happening::Away && self.to.is_none()
     }
 
-    /// The name of its kind, and a sentence about the member of this `name`.
+    /// The name of the event's kind, and a sentence that describes the event. `name` is the name of the
+    /// member concerned.
     #[must_use]
     pub fn words(&self, name: &str) -> (&'static str, String) {
         let number = self.number;
@@ -264,7 +266,8 @@ impl Story {
         }
     }
 
-    /// What to call a removed member. Its replacement may have the same name.
+    /// The display name of a removed member. Its plain name would be ambiguous, because its replacement may
+    /// have the same one.
     pub(crate) fn former_name(&self, member: MemberId) -> Option<String> {
         let name = self.roster.former_name(member).filter(|name| !name.is_empty())?;
         Some(format!("former {name}"))

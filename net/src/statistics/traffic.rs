@@ -23,7 +23,8 @@ pub(crate) const KEYS_PER_REQUEST: u64 = 100;
 const COUNTERS: usize = 256;
 /// Longer names are truncated, so that all counters fit in one response.
 const NAME_BYTES_MAX: usize = 512;
-/// The sampling budget: an initial burst, and a rate after it. A sampled request cannot take the fast path.
+/// The sampling budget: an initial burst, and a rate after it. Sampling is limited because a sampled request
+/// cannot take the fast path, which serves requests without counting them by name.
 const SAMPLES_AT_ONCE: u64 = 256;
 const SAMPLES_PER_MILLISECOND: u64 = 3;
 /// Only one in this many sampled reads has its response measured, because that is the most expensive part.
@@ -93,7 +94,7 @@ impl Measurements {
     }
 }
 
-/// What shares a counter.
+/// How requests are grouped. Each group has one counter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Grouping {
     /// Keys with the same [`prefix`] of this depth.
@@ -147,7 +148,7 @@ impl Load {
 pub(crate) enum Phase {
     #[default]
     Requests,
-    /// The period has ended, and the watchers after this one remain to be counted.
+    /// The measuring period has ended, and watchers are being counted. Holds the last watcher counted so far.
     Watchers(Option<Watcher>),
     Done,
 }
@@ -249,7 +250,7 @@ impl Traffic {
         }
     }
 
-    /// None unless requests are being counted by client.
+    /// The counter of `client`. `None` unless requests are being counted by client.
     pub(crate) fn load_of_client(&mut self, client: &str) -> Option<&mut Load> {
         match client.as_bytes() {
             _ if !self.is_by_client() || self.phase != Phase::Requests => None,
@@ -258,7 +259,7 @@ impl Traffic {
         }
     }
 
-    /// A counter for a name that has none.
+    /// Creates the counter for a name that has none.
     fn admit(&mut self, name: &[u8]) -> &mut Load {
         if self.loads.len() == COUNTERS {
             self.evict();

@@ -12,7 +12,7 @@ const HOUR: Duration = Duration::from_secs(3_600);
 /// The complete hours needed to estimate growth, and the hours that are kept.
 const HOURS_MIN: usize = 3;
 const HOURS_MAX: usize = 48;
-/// Between the end of a scan of the keys and the next one.
+/// The pause between the end of one key scan and the start of the next.
 const SCAN_PAUSE: Duration = Duration::from_secs(60);
 const SCAN_DEPTH: usize = 2;
 
@@ -48,7 +48,7 @@ pub struct Trends {
 }
 
 impl Trends {
-    /// These conditions hold now, and no others.
+    /// Records that the conditions in `holding` hold now, and that all others have ended.
     pub(crate) fn note_conditions(&mut self, now: Instant, holding: Vec<(MemberId, Condition)>) {
         let dated = |held| (held, self.since.get(&held).copied().unwrap_or(now));
         self.since = holding.into_iter().map(dated).collect();

@@ -72,7 +72,7 @@ pub struct Connection {
     message: Option<BytesMut>,
     message_bytes_max: usize,
     answer: Sending,
-    /// A line of the answer was sent in part.
+    /// Only a part of the response's current line has been sent, so the next frame continues its message.
     is_within_line: bool,
     /// Delivery of messages is paused.
     is_held: bool,
@@ -88,7 +88,7 @@ enum Sending {
     Lazy(Box<dyn LazyBody>),
     Stream,
     Pulled,
-    /// A pulled body whose producer has no data at the moment.
+    /// The body is requested from its producer piece by piece, and the producer has no data at the moment.
     Asleep,
     /// The response is complete, or the connection is closing.
     Over,

@@ -27,7 +27,8 @@ fn connection(fields: &[(&str, &str)]) -> Connection {
     Connection::new(request, Limits::new(1_000), BytesMut::new(), BytesMut::new())
 }
 
-/// A client's frame; a mask of zeros changes nothing.
+/// Encodes a client's frame whose first byte is `first`. The mask is all zeros, so it leaves the payload
+/// unchanged.
 pub(crate) fn sent(first: u8, payload: &[u8]) -> Vec<u8> {
     let length = u8::try_from(payload.len()).expect("it is short");
     [&[first, 0x80 | length, 0, 0, 0, 0], payload].concat()

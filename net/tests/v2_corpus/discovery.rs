@@ -42,7 +42,8 @@ fn a_tokens_url_leads_where_the_service_was_found_unless_that_is_here_alone() {
         ("[::1]:1", "http://127.0.0.1:2379/"),
         ("no\"host", "http://127.0.0.1:2379/"),
     ] {
-        // This driver generates the same token every time, so delete the previous one first.
+        // The in-memory member generates the same discovery token every time, so delete the previous one
+        // first.
         ask(&mut member, "DELETE", "/v2/keys/_etcd?recursive=true", "h:1", "");
         let (status, url) = ask(&mut member, "GET", "/new", host, "");
         assert_eq!(status, 200, "{url}");

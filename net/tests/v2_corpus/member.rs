@@ -40,7 +40,8 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// A member that is the leader, is published, and has set the cluster version.
+    /// Starts a member, and runs it until it is the leader, has published its name and client URLs, and has
+    /// set the cluster version.
     pub(crate) fn started() -> Self {
         let now = Now { monotonic: Instant(1 << 40), wall: WallTime(1_700_000_000_123_456_789) };
         let urls = [PEER_URL.to_owned()];
@@ -142,7 +143,8 @@ impl Member {
             Outcome::Abort => panic!("nothing is changed while an answer is pulled"),
             Outcome::End(_) => answer.ended = true,
             Outcome::Ask(question) => self.input(Input::Request(id, *question)),
-            // Report every errand as completed, without running it.
+            // An errand is work that a request's handler delegates to the I/O driver. Report it as completed,
+            // without running it.
             Outcome::Run(_) => {
                 let mut call = self.calls.remove(&id).expect("an errand is of a call that waits");
                 let outcome = call.on_errand(self.view());

@@ -1,4 +1,8 @@
 //! One scenario: its steps, their variables, and the comparison of expected and actual responses.
+//!
+//! A scenario is a sequence of requests, with the responses recorded from etcd. Indexes differ between runs,
+//! so they are given relative to the *base index*: the server's `X-Etcd-Index` at the start of the scenario,
+//! or at the last `rebase`.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +33,8 @@ struct Replay<'a, S> {
     server: &'a mut S,
     base: i64,
     variables: BTreeMap<String, String>,
-    /// The names of saved fields. An expected string in such a field is compared as a number if it is one.
+    /// The names of the response fields whose values a step has saved for later steps. In such a field, an
+    /// expected string that is numeric is compared as a number.
     counters: Vec<String>,
     pending: BTreeMap<String, (RequestNumber, usize)>,
     wrong: Vec<String>,
@@ -118,7 +123,7 @@ impl<'a, S: Server> Replay<'a, S> {
         }
     }
 
-    /// Reads the base index anew, with these header fields.
+    /// Sets the base index to the server's current index. `headers` are those of the request for it, as JSON.
     fn rebase(&mut self, headers: &str) {
         let step = format!(r#"{{"method":"GET","path":"/v2/keys/","headers":{headers}}}"#);
         let answer = self.ask_now(&step);

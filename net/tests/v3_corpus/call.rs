@@ -120,7 +120,7 @@ struct Received {
     trailers: http::HeaderMap,
 }
 
-/// h2's client over a pipe in memory, polled by hand.
+/// An HTTP/2 client of the `h2` crate over an in-memory pipe. It is polled without an async runtime.
 struct Client {
     connection: u64,
     pipe: Pipe,
@@ -138,7 +138,7 @@ impl Client {
         Self { connection: member.connect(), pipe, driver, requests }
     }
 
-    /// Carries bytes in both directions; virtual time passes.
+    /// Moves the pending bytes between the client and the member, and advances the virtual time.
     fn turn(&mut self, member: &mut Member) {
         let polled = Pin::new(&mut self.driver).poll(&mut context());
         assert!(polled.is_pending(), "the client keeps its connection: {polled:?}");

@@ -253,7 +253,7 @@ fn top_ranks_three_heavy_prefixes_of_both_apis() {
     assert!(prefixes[1]["bytes"].as_f64().is_some_and(|read| (20e3..21e3).contains(&read)));
 }
 
-/// Small v2 reads bypass the replica's queue, where all other requests are counted.
+/// `top` counts requests in the replica's queue. Small v2 reads bypass that queue, but must be counted too.
 #[test]
 fn top_counts_short_reads_of_v2() {
     let mut member = Member::started();

@@ -1,5 +1,7 @@
-//! Replays the recorded answers of etcd 3.7 (`conformance/v3`) against a host in memory: bytes in
-//! and bytes out, everything between them real; time is virtual, the disk answers at once.
+//! Replays the responses recorded from etcd 3.7 (`conformance/v3`) against an in-memory member.
+//!
+//! All code between the request's bytes and the response's bytes is the real one. Time is virtual, and disk
+//! operations complete at once.
 //!
 //! gRPC calls are made by h2's client, with messages that are built and read from the field tables
 //! of `conformance/wire_v3.json`, so that nothing of our own encoding is taken for granted. The
@@ -19,7 +21,7 @@ use member::Member;
 use serde_json::{Value, json};
 use wire::Wire;
 
-/// The name prefixes of the scenarios that are replayed. Each also matches after `json-`.
+/// The name prefixes of the scenarios that are replayed. A name may also have `json-` before the prefix.
 const ANSWERED: [&str; 18] = [
     "kv-",
     "txn-",

@@ -1,4 +1,5 @@
-//! A whole member in memory: a host, its connections, and a disk that completes I/O at once.
+//! A whole member in memory: a `Host` (the server without its I/O), its connections, and a disk that
+//! completes I/O at once.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,7 @@ use quorra_net::host::{
 const PEER_URL: &str = "http://127.0.0.1:2380";
 const CLIENT_URL: &str = "http://127.0.0.1:2379";
 
-/// A host, and the state that its driver would keep.
+/// A `Host`, and the state that its *driver*, the code that does the I/O, would keep in production.
 pub(crate) struct Member {
     host: Host,
     now: Now,

@@ -1,4 +1,4 @@
-//! Protobuf by the field tables of `wire_v3.json`: from proto-JSON to bytes and back.
+//! Converts between protobuf's JSON form and its binary form, using the field tables of `wire_v3.json`.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! Writes the keys for the benchmark's cases, and waits for the checkpoints that this causes.
+//! Writes the keys for the benchmark's cases, and waits for the checkpoints (Raft snapshots on disk) that
+//! this causes.
 
 use std::fs;
 use std::time::{Duration, Instant};

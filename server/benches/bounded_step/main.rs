@@ -1,4 +1,5 @@
-//! Small puts go on while a member works on something large.
+//! Measures the latency of small puts while a member works on something large, such as a read of all keys.
+//! Each kind of large work is a *case*.
 //!
 //! ```sh
 //! cargo bench -p quorra --bench bounded_step                  # three members, a million keys

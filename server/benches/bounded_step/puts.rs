@@ -1,4 +1,4 @@
-//! The small puts that go on during a case, and how long each of them takes.
+//! Measures the latency of small puts during a *case*: one large operation of the benchmark.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use crate::cluster::Cluster;
 use crate::json::{self, Connection};
 
-/// Clients in a closed loop.
+/// The number of clients. Each sends its next put when the previous one has completed.
 const CLIENTS: usize = 4;
 /// The time for opening connections and warming caches before the measurement begins.
 pub(crate) const WARM_UP: Duration = Duration::from_millis(100);

@@ -9,7 +9,8 @@ const WATCHERS_OF_A_STREAM: usize = 1_000;
 const ROUNDS: usize = 21;
 const PUTS_OF_A_ROUND: usize = 10_000;
 
-/// Watchers have the even keys, one each; the puts go to the keys between them.
+/// Runs the measurement. Each watcher watches one even-numbered key, and the puts go to the odd-numbered
+/// keys, so no watcher gets an event.
 pub(crate) fn measure(watchers: usize) {
     let clusters = ["watched", "unwatched"].map(|name| Cluster::start(name, 1));
     let [watched, unwatched] = clusters.each_ref().map(|cluster| &cluster.members[0]);
@@ -23,7 +24,8 @@ pub(crate) fn measure(watchers: usize) {
         usage::growth(watched, || keys.chunks(WATCHERS_OF_A_STREAM).map(watch).collect());
     let cost = |member: &Member, round: usize| {
         let numbers = (round * PUTS_OF_A_ROUND..).take(PUTS_OF_A_ROUND);
-        // A prime stride, so that no look-up finds the path of the last one in a cache.
+        // Jump through the keys by a large prime, so that a lookup does not find the tree nodes of the
+        // previous one in the CPU cache.
         let puts = numbers.map(|number| messages::put(2 * (number * 7_919 % watchers) + 1, 0));
         let before = usage::cpu(member);
         grpc::call_each(&member.client.address, "KV/Put", puts);

@@ -95,7 +95,8 @@ pub(crate) fn contacts(config: &Config) -> Vec<String> {
     config.histories.join_at.iter().chain(&listed).map(ToString::to_string).collect()
 }
 
-/// Prepares the request for a learner's promotion. Calling the result starts it.
+/// Returns a function that starts a background thread, which requests this member's promotion from learner to
+/// voter.
 pub(crate) fn promotion(
     config: &Config,
     tls: &MemberTls,
@@ -171,7 +172,7 @@ pub(crate) fn running_cluster(config: &Config) -> Result<Option<RunningCluster>,
 }
 
 /// Prepares requests to the other members without generating certificates. `None` if the flags list no
-/// members, which the restore reports.
+/// members. The restore itself reports that error.
 fn before_restore(config: &Config) -> Option<Procedures> {
     let self_signed = config.security.peer_auto_tls;
     let tls = ClientTls::of_peers(&Settings { self_signed, ..config.security.peers.clone() }).ok();

@@ -29,7 +29,8 @@ pub(crate) struct Procedures {
 }
 
 impl Procedures {
-    /// `own` has the certificates with which `--rejoin-wiped` reaches client ports.
+    /// Builds the inputs from the flags. `own` has this member's certificates, with which `--rejoin-wiped`
+    /// connects to the other members' client ports.
     pub(crate) fn new(
         config: &Config,
         peer_tls: Option<&ClientTls>,
@@ -98,7 +99,7 @@ impl Procedures {
         answering(config, own, None, Probes::of_newcomer(&self.newcomer), decide)
     }
 
-    /// Asks for this member's promotion in the background, until it votes.
+    /// Requests this member's promotion from a background thread, until the member is a voter.
     pub(super) fn promote_later(self, promotion: Promotion) -> std::io::Result<()> {
         let promote = move || {
             let promoted = run(threads::unless_ended(promotion.run(&self.sockets, self.newcomer)));

@@ -59,7 +59,8 @@ impl Advertised {
         listen_client_urls: &[Url],
     ) -> Result<Self, String> {
         let mut peers = values.urls("initial-advertise-peer-urls")?;
-        // Replacing a URL that `--initial-cluster` repeats would make the two disagree.
+        // The default peer URL may be replaced by the host's address below. Keep it if it was set explicitly
+        // and `--initial-cluster` has it too, or the two flags would disagree.
         let is_pinned = values.0.contains_key("initial-advertise-peer-urls")
             && listed_members(values).contains(PEER_URL_DEFAULT);
         if urls::join(&peers) == PEER_URL_DEFAULT && !is_pinned {

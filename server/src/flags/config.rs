@@ -507,8 +507,8 @@ fn token_ttl(values: &Values<'_>) -> Duration {
     Duration::from_secs(if seconds == 0 { DEFAULT } else { seconds })
 }
 
-/// Larger requests would not fit the limits of the WAL and the peer protocol, which members of
-/// earlier versions enforce too.
+/// Reads `--max-request-bytes`, and caps it. Larger requests would not fit the limits of the WAL and the peer
+/// protocol, which members of earlier versions enforce too.
 fn request_bytes(values: &Values<'_>, warnings: &mut Vec<String>) -> Result<usize, String> {
     let (name, most) = ("max-request-bytes", limits::REQUEST_BYTES_MAX);
     let bytes = capped(name, values.size(name)?, most as u64, warnings);

@@ -14,7 +14,8 @@ use crate::transport::urls::Url;
 
 const ID_DIGITS: usize = 32;
 
-/// The operator's decision to join another history, or to stop giving way to it.
+/// The operator's decision to join another history, or to *overrule* it: to serve clients despite the
+/// conflict with it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Histories {
@@ -65,8 +66,8 @@ impl Histories {
     }
 }
 
-/// Whether `--force-new-cluster-on` names this member, and it has data. A wrong name must not turn an
-/// empty member into the cluster.
+/// Whether `--force-new-cluster-on` names this member, and the member has data. Naming an empty member by
+/// mistake must not create a new cluster without data.
 pub(super) fn is_chosen_survivor(
     given: &Given,
     config: &Config,

@@ -95,7 +95,7 @@ pub(super) fn audit(
     Ok(Some(AuditSettings { output, level, rotation: log.rotation }))
 }
 
-/// Zero means the default.
+/// Reads the durations above which a request or an apply is logged as slow. Zero means the default.
 pub(super) fn slow_thresholds(values: &Values<'_>) -> SlowThresholds {
     let threshold = |name: &str, default| {
         let old = format!("experimental-{name}");

@@ -10,7 +10,7 @@ use quorra_core::peer_key::PeerKey;
 use crate::flags::Config;
 use crate::transport::urls::{Scheme, Url};
 
-/// Shorter ones can be guessed.
+/// The minimum length of the secret. A shorter one could be guessed.
 const SECRET_BYTES_MIN: usize = 16;
 /// A larger file is not a secret.
 const SECRET_BYTES_MAX: usize = 64 << 10;

@@ -82,7 +82,7 @@ impl Values<'_> {
         entries.map(origin).collect()
     }
 
-    /// A list in which `*` stands for no limit.
+    /// The entries of an allowlist. If one is `*`, the result is empty, which allows everything.
     pub(super) fn names(&self, name: &str) -> Vec<String> {
         let names = self.list(name);
         if names.iter().any(|name| name == "*") { Vec::new() } else { names }

@@ -130,8 +130,8 @@ impl Workers {
     }
 }
 
-/// The next job; none when the reactor is gone. The queue's lock is held while waiting: one
-/// thread waits for a job, the others for the lock.
+/// The next job, or `None` once the event loop has ended. The queue's lock is held while waiting: one thread
+/// waits for a job, and the others for the lock.
 fn next(queue: &Mutex<Receiver<(JobId, Hashing)>>) -> Option<(JobId, Hashing)> {
     queue.lock().unwrap_or_else(PoisonError::into_inner).recv().ok()
 }

@@ -15,7 +15,7 @@ const LESS: i32 = 2;
 const NOT_EQUAL: i32 = 3;
 const MOD: i32 = 2;
 const LEASE: i32 = 4;
-/// Nesting gains nothing for so few operations.
+/// Up to this many operations stay in one flat transaction, because nesting would gain nothing.
 const FLAT_MAX: usize = 5;
 
 /// A put, or without a value a deletion.
@@ -93,7 +93,8 @@ pub(crate) fn count_before(response: &TxnResponse) -> Option<i64> {
     }
 }
 
-/// For each write in order, whether it was performed. A failed transaction stands for one write.
+/// For each write in order, whether it was performed. A transaction whose comparison failed yields a single
+/// `false`: it is taken to hold one write, as those of `if_key_at` do.
 pub(crate) fn performed(response: &TxnResponse) -> Vec<bool> {
     let of_one = |operation: &ResponseOp| match &operation.response {
         Some(ResponseOpKind::Txn(nested)) => performed(nested),

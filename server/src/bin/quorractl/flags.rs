@@ -312,7 +312,7 @@ impl<'a> Flags<'a> {
         self.matches.get_raw(name).into_iter().flatten().collect()
     }
 
-    /// A flag's own value; an empty one is none.
+    /// The value of a flag, without falling back to its variable. `None` if it is missing or empty.
     pub(crate) fn text(&self, name: &str) -> Option<&'a str> {
         self.matches.get_one::<String>(name).map(String::as_str).filter(|text| !text.is_empty())
     }

@@ -1,4 +1,5 @@
-//! etcdctl and etcdutl accept a subcommand's flags anywhere, also before its name. clap does not.
+//! Reorders the arguments for clap. etcdctl and etcdutl accept a subcommand's flags anywhere, also before its
+//! name, but clap does not.
 
 use std::ffi::OsString;
 

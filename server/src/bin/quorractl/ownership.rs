@@ -1,4 +1,5 @@
-//! A member that runs as its own user cannot open the files that root has restored for it.
+//! Fixes the owner of restored files. A member that runs as its own user could not open the files that root
+//! has restored for it.
 
 use std::io;
 use std::os::unix::fs::{MetadataExt, lchown};

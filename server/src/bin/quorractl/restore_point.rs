@@ -114,7 +114,7 @@ pub(crate) fn point(text: &str, flags: &Flags<'_>) -> Result<PointName, Failure>
     }
 }
 
-/// The last instant that the value of a flag includes.
+/// Parses the time in a flag's value. If the text stands for a whole millisecond, returns the end of it.
 pub(crate) fn time(flag: &str, text: &str) -> Result<WallTime, Failure> {
     Ok(parse_time(flag, text)?.last)
 }

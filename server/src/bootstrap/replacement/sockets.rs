@@ -33,7 +33,8 @@ impl Sockets {
         Self::new(client.clone(), None, client.settings().dialer.tls.clone())
     }
 
-    /// `source` and `peer_tls` are for peer ports.
+    /// `client` is used for client ports. Connections to peer ports use the local address `source`, and
+    /// `peer_tls`.
     pub(crate) fn new(
         client: Failover,
         source: Option<IpAddr>,

@@ -49,8 +49,8 @@ impl Storage for Directory {
                 Err(error) => return Err(io::Error::new(error.kind(), format!("{name}: {error}"))),
             }
         }
-        // A file that retention has just deleted is absent from a second listing. Any other missing file is
-        // an error.
+        // A listed file was not found. If it has just been deleted as an expired backup, a second listing no
+        // longer has it. If it is still listed, that is an error.
         if !vanished.is_empty()
             && let Some(name) = self.names(prefix)?.intersection(&vanished).next()
         {

@@ -1,4 +1,4 @@
-//! The threads that perform a member's backup tasks, one for each queue.
+//! The threads that perform a member's backup tasks. `Task::queue` decides which thread runs a task.
 
 use std::fs::File;
 use std::sync::mpsc::{Receiver, Sender, channel};

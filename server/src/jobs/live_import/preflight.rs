@@ -56,8 +56,9 @@ pub(crate) fn preflight(client: &Client, room: &Room) -> Result<(), String> {
 fn check_room(bytes: u64, (keys, key_bytes): (usize, usize), room: &Room) -> Result<(), String> {
     // The allocator adds about a quarter to the size of etcd's file.
     let resident = BASE_BYTES + bytes + bytes / 4 + keys as u64 * KEY_BYTES;
-    // The memory that is kept free for deleting and compacting keys. It never grows with the limit, so
-    // `resident + reserve` is also enough once the operator has raised the limit.
+    // The memory that is kept free for deleting and compacting keys. A higher `--memory-limit` never
+    // increases it, so `resident + reserve` is still enough once the operator has raised the limit to that
+    // sum.
     let reserve =
         reserved_bytes(Store::cleanup_bytes_of(keys, key_bytes), room.memory.unwrap_or(0));
     let needs = [

@@ -151,7 +151,7 @@ fn render(mut value: Value) -> String {
 }
 
 fn redact(value: &mut Value) {
-    // The evidence of an import's findings can quote keys.
+    // The `evidence` field of a `doctor` finding about a live import can quote users' keys, so omit it.
     if text(&value["id"]).starts_with("import") {
         value["evidence"] = "Omitted. See: quorractl import status".into();
     }

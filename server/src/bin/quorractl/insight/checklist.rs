@@ -14,7 +14,8 @@ use crate::setup::{INSTALL, is_cluster_directory};
 
 const NOTICE: Duration = Duration::days(14);
 
-/// `reports` has each member's name and `Findings` response. `known` are the findings so far.
+/// Checks the members' settings. `reports` has each member's name and `Findings` response, and `known` has
+/// the findings that `doctor` has collected so far.
 pub(super) fn of_settings(reports: &[(String, Value)], known: &[Value]) -> Vec<Value> {
     // The members' names, by flag and by the summary of its value. A member of an earlier version reports no
     // settings, and is not compared.

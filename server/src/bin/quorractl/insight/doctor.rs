@@ -163,7 +163,7 @@ fn add_slipped_keys(finding: &mut Value, survey: &mut Survey) {
     }
 }
 
-/// Prints the sections of these findings, or all.
+/// Prints the reference documentation of the findings with these IDs, or of all findings if `ids` is empty.
 fn explain(ids: &[&str], is_json: bool, out: &mut dyn Write) -> Outcome {
     let sections = EXPLANATIONS.split("\n## ").skip(1).filter_map(|it| it.split_once("\n\n"));
     let known: Vec<_> = sections.clone().map(|(id, _)| id).collect();
@@ -183,8 +183,8 @@ fn explain(ids: &[&str], is_json: bool, out: &mut dyn Write) -> Outcome {
     Ok(())
 }
 
-/// Markdown of the reference for a terminal: without bold marks, and with each link as its path in
-/// the repository.
+/// Converts the reference documentation's Markdown for a terminal: removes bold marks, and shows each link as
+/// its path in the repository.
 fn plain(markdown: &str) -> String {
     let (mut text, mut rest) = (String::new(), markdown);
     while let Some((before, after)) = rest.split_once("](../")
@@ -241,8 +241,9 @@ fn merge(Answers { told, silent, .. }: &Answers) -> Value {
         best["verdict"] = format!("Two histories: {}.", text(&dispute["what"])).into();
         best["level"] = "bad".into();
     }
-    // If a healthy cluster also reports the unreachable members as down or stuck, they must be learners, and
-    // the cause is not this host's network.
+    // Whether the cluster itself reports each member that this host cannot reach as down or stuck. The cause
+    // is then not this host's network. If the cluster is healthy all the same, those members must be
+    // learners.
     let are_learners = silent.iter().all(|(name, _)| {
         let mut about = list(&best["findings"]).iter().filter(|it| it["about"] == *name);
         about.any(|it| it["id"] == "member-down" || it["id"] == "learner-stuck")

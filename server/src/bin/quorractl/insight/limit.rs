@@ -1,4 +1,4 @@
-//! `limit set`, `limit list` and `limit delete`.
+//! `limit set`, `limit list` and `limit delete`: manage per-client limits on requests, bytes and watches.
 
 use std::io::Write;
 use std::net::{IpAddr, SocketAddr};
@@ -17,7 +17,8 @@ use crate::go;
 
 /// How long `--dry-run` counts requests.
 const MEASURE_SECONDS: u64 = 2;
-/// The parts of a limit: the flag and field, the field in a row of `top`, and the unit.
+/// The quantities that a limit can restrict. Each has the name of its flag and JSON field, the field of a
+/// `top` row that measures it, and its unit.
 const PARTS: [(&str, &str, &str); 3] = [
     ("requests", "cost", "requests/s"),
     ("bytes", "bytes", "bytes/s"),
@@ -159,7 +160,8 @@ fn set(flags: &Flags<'_>, out: &mut dyn Write, silent: &mut Silent) -> Report {
     Ok((limit, format!("Dry run: the limit of {name} would slow{whom}{lines}")))
 }
 
-/// Each client, member and part where the present load exceeds the limit.
+/// Finds where the load measured in `tops` exceeds `limit`: one entry per client, member and limited
+/// quantity.
 fn excesses(tops: &Answers, limit: &Value, applies: impl Fn(&str) -> bool) -> Vec<(Value, String)> {
     let mut found = Vec::new();
     for (member, top) in &tops.told {

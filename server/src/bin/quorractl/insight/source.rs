@@ -150,7 +150,8 @@ impl Source {
         self.user.is_some()
     }
 
-    /// A login without a leader takes long, so it is not repeated for every call.
+    /// Whether to try a login now. While the cluster has no leader, a login takes long and yields no token,
+    /// so it is then repeated only after `LOGIN_INTERVAL`.
     fn is_login_due(&self) -> bool {
         self.has_password() && (!self.lacks_token || self.last_login.elapsed() >= LOGIN_INTERVAL)
     }
@@ -243,7 +244,7 @@ impl Source {
         &self.endpoints
     }
 
-    /// Other endpoints, with the same certificates and token.
+    /// A client for other endpoints, with the same certificates and token.
     pub(super) fn at(&self, endpoints: Vec<Endpoint>) -> Self {
         let rpc = self.rpc.as_ref().map(Rpc::unconnected);
         Self {

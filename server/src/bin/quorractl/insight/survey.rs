@@ -124,8 +124,8 @@ impl Survey {
         members(&self.overview).iter().cloned().zip(self.sources).chain(foreign).collect()
     }
 
-    /// What the members answer, and the names of those that do not, each with the reason. Fails if
-    /// none answers.
+    /// Sends a request to every member. Returns the responses, and the name and error of each member that did
+    /// not respond. Fails if none responds.
     pub(super) fn ask(
         &mut self,
         call: &str,

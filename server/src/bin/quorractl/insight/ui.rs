@@ -22,7 +22,7 @@ use crate::endpoints::Endpoint;
 use crate::failure::{Failure, Outcome};
 use crate::flags::{Flags, number, verb};
 
-/// Requests that are served at once; a browser makes six.
+/// How many requests are served at once. A browser opens up to six connections to one host.
 const THREADS: usize = 16;
 const HEAD_BYTES_MAX: u64 = 64 << 10;
 const FIELDS_MAX: usize = 64;

@@ -79,7 +79,7 @@ struct Reversal {
     now: i64,
     /// The value to restore. `None` if the key did not exist.
     then: Option<Vec<u8>>,
-    /// The lease that it had, and keeps; zero for none.
+    /// The lease that the key had at the older revision, and still has. Zero means no lease.
     lease: i64,
 }
 
@@ -318,7 +318,8 @@ fn target(
     }
     if let Some(asked) = moment(flags)? {
         let told = look(source, "quorra/times", &asked, present)?;
-        // An older member ignores `at`, and returns all its timestamps, oldest first.
+        // A member of an older version ignores the request's `at` field. It returns all its recorded times,
+        // oldest first, instead of one.
         if !told["points"][1].is_null() {
             return Err(Failure::new(
                 ERROR,
@@ -351,7 +352,8 @@ fn target(
     }
 }
 
-/// The body of the `times` request, if the flags name a time.
+/// The body of the `quorra/times` request, which maps a time to a revision. `None` without `--to-time` or
+/// `--ago`.
 fn moment(flags: &Flags<'_>) -> Result<Option<Value>, Failure> {
     let millis = |span: Duration| i64::try_from(span.as_millis()).unwrap_or(i64::MAX).max(1);
     let Some(text) = flags.text("to-time") else {
@@ -452,8 +454,8 @@ fn plan(key: Vec<u8>, is_prefix: bool, now: &Value, then: &Value) -> Plan {
     let (made_now, made_then) = (number(&now["mod_revision"]), number(&then["mod_revision"]));
     let is_same = ["value", "lease"].iter().all(|field| now[field] == then[field])
         && now.is_null() == then.is_null();
-    // A lease's keys are deleted when it ends, so the revision comparison also proves that the lease is
-    // alive.
+    // A key is restored with a lease only if it still has that lease. A lease's keys are deleted when it
+    // ends, so the write's comparison of the key's revision also proves that the lease is alive.
     let (lease_now, lease) = (number(&now["lease"]), number(&then["lease"]));
     match then {
         _ if made_now == made_then || is_same => Plan::Nothing,

@@ -32,7 +32,8 @@ pub(super) struct Time {
     pub(super) has_zone: bool,
 }
 
-/// `local` gives a meaning to abbreviations such as CST, which differ between countries.
+/// Parses a time. Zone abbreviations such as CST differ between countries, so they are looked up in the time
+/// zone `local`.
 pub(super) fn parse(text: &str, local: &TimeZone) -> Result<Time, &'static str> {
     let text = text.trim().to_ascii_uppercase().replace(", ", " ").replace(',', ".");
     let (timestamp, has_zone) = match text.strip_prefix('@') {

@@ -104,7 +104,8 @@ pub(super) fn member(
         };
         member.add_certificates(&mut files, directory, &signer)?;
     }
-    // Joining does not need the token, but a later restore needs the same one on all members.
+    // A joining member does not need the cluster token. It is set because a later restore needs the same
+    // token on all members.
     let initial = [
         ("initial-cluster-token", json!(read("cluster-token")?.trim())),
         ("initial-cluster-state", json!("existing")),

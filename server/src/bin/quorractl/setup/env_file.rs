@@ -4,7 +4,7 @@
 /// The characters that a backslash protects within double quotes.
 const ESCAPED: [char; 4] = ['\\', '"', '$', '`'];
 
-/// No message quotes the line, which may hold a secret.
+/// Why a line is invalid. No message quotes the line, which may hold a secret.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SyntaxError {
     #[error("expected NAME=VALUE, or a comment that begins with #")]

@@ -24,7 +24,8 @@ serve peers and metrics. No file is ever overwritten.
 
   quorractl init infra1=10.0.0.1 infra2=10.0.0.2 infra3=10.0.0.3";
 
-/// These would take precedence over the endpoints or the certificate in `admin.env`.
+/// The variables that the generated `admin.env` unsets, because they would take precedence over the endpoints
+/// or the certificate that it sets.
 const CONFLICTING: &str = "ETCDCTL_API ETCDCTL_DISCOVERY_SRV ETCDCTL_USER ETCDCTL_USERNAME \
     ETCDCTL_PASSWORD ETCDCTL_PASSWORD_FILE ETCDCTL_AUTH_JWT_TOKEN ETCDCTL_INSECURE_SKIP_TLS_VERIFY";
 
@@ -107,8 +108,8 @@ pub(super) fn run(directory: &Directory, days: u16, flags: &Flags<'_>) -> Result
 /// The text of the shared settings, and the files that it names.
 fn shared_settings(flags: &Flags<'_>) -> Result<(String, Files), Error> {
     const KEY_FILE: &str = "backup.key";
-    // This setting is only for new clusters. `shared::DEFAULTS` also applies to existing directories that
-    // have no `settings.env`.
+    // This setting is only for new clusters. So it is not in `shared::DEFAULTS`, which also applies to
+    // existing directories that have no `settings.env`.
     const CERT_AUTH: &str = "ETCD_HTTP_API_CERT_AUTH=true\n";
     let (mut text, mut named) = ([shared::DEFAULTS, CERT_AUTH].concat(), Files::new());
     for flag in ["backup-to", "audit-log", "backup-key-file"] {

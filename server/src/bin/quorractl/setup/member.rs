@@ -14,13 +14,13 @@ use super::env_file;
 use super::settings::OwnSettings;
 use crate::new_files::{NewFiles, PUBLIC};
 
-/// Offsets from the client port.
+/// The offsets of the peer port and the metrics port from the client port.
 const PEER: u16 = 1;
 const METRICS: u16 = 2;
 
 pub(super) struct Member {
     pub(super) name: String,
-    /// Without brackets.
+    /// A DNS name or an IP address. An IPv6 address has no brackets.
     host: String,
     port: u16,
 }
@@ -107,7 +107,8 @@ impl Member {
         signer: &Signer<'_>,
     ) -> Result<(), String> {
         let mut hosts = vec![self.host.clone()];
-        // Clients may come through a tunnel, and a peer on 127.0.0.2 connects from 127.0.0.1.
+        // Make the certificate valid for loopback too: clients may connect through a tunnel on localhost, and
+        // a peer that listens on 127.0.0.2 connects from 127.0.0.1.
         if signer.side == Side::Client || self.is_loopback() {
             hosts.extend(["127.0.0.1", "::1", "localhost"].map(String::from));
         }

@@ -90,7 +90,7 @@ impl OwnSettings {
 /// The new files of the members' directories.
 #[derive(Default)]
 pub(super) struct Update {
-    /// Each with its mode. A file comes before the settings that name it.
+    /// Each file's path, mode and content. A file comes before the settings file that refers to it.
     pub(super) files: Vec<(PathBuf, u32, Vec<u8>)>,
     /// Each shared variable to which a member gives another value, with a clause that says so.
     pub(super) overridden: Vec<(String, String)>,

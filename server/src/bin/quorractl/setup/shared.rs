@@ -42,9 +42,11 @@ const FILES: [&str; 14] = [
     "GOOGLE_APPLICATION_CREDENTIALS",
     "SSL_CERT_FILE",
 ];
-/// The variables of a member, and of the providers of its backup target.
+/// The prefixes of the variables that a member reads: its own, and those for the cloud storage that holds its
+/// backup.
 const PREFIXES: [&str; 7] = ["ETCD_", "AWS_", "AZURE_", "GCE_", "GOOGLE_", "SSL_", "STORAGE_"];
-/// Besides the URLs and TLS files, these describe one member or one start.
+/// The flags that cannot be shared, because they describe one member or one start. The same holds for a
+/// member's URLs and TLS files, which are not listed here.
 const NOT_SHARED: [&str; 9] = [
     "name",
     "config-file",
@@ -88,7 +90,8 @@ impl Shared {
         Self::parse(directory, &Self::text(directory)?, &Files::new())
     }
 
-    /// `pending` are files that the caller is about to write to the directory.
+    /// Parses and checks the text of `settings.env`. It may refer to the files in `pending`, which the caller
+    /// is about to write to the directory.
     pub(super) fn parse(
         directory: &Directory,
         text: &[u8],

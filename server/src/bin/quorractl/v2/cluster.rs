@@ -38,7 +38,7 @@ pub(super) struct Call {
 }
 
 impl Call {
-    /// Without a body. The path is escaped already and may have a query.
+    /// Creates a request without a body. `path` must already be escaped, and may have a query.
     pub(super) fn new(method: &'static str, path: impl Into<String>) -> Self {
         let path = path.into();
         Self { method, path, content_type: "", body: Vec::new(), once: false, waits: false }
@@ -58,7 +58,7 @@ impl Call {
         self
     }
 
-    /// Tried at one server only.
+    /// Disables failover, so that the request is sent to only one server.
     pub(super) fn once(mut self) -> Self {
         self.once = true;
         self
@@ -172,7 +172,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Only the servers that flags name.
+    /// Like `open`, but keeps the given endpoints instead of switching to the advertised ones.
     pub(super) fn open_given(flags: &Flags<'_>, out: &mut dyn Write) -> Result<Self, Failure> {
         let wrong = |reason: String| Failure::new(super::BAD_ARGUMENTS, reason);
         let seconds = Duration::from_secs;
@@ -258,7 +258,7 @@ impl Cluster {
         document::<Members>(&answer).map(|list| list.members)
     }
 
-    /// The connections, to ask a server that is none of the endpoints.
+    /// The HTTP client, for requests to a server that is not one of the endpoints.
     pub(super) fn client(&mut self) -> &mut Client {
         &mut self.client
     }

@@ -1,4 +1,5 @@
-//! `backup` and its subcommands. Those that only ask the cluster are here: `now` and `forget`.
+//! `backup` and its subcommands. This file implements `now` and `forget`, which only send requests to the
+//! cluster, and do not access the backup's files.
 
 mod contents;
 mod readiness;
@@ -144,7 +145,8 @@ fn now(flags: &Flags<'_>, is_json: bool, out: &mut dyn Write) -> Outcome {
     }?)
 }
 
-/// Sends the request to the leader: one of the endpoints, or else a URL that it advertises.
+/// Sends the backup request to the leader, which is looked for among the given endpoints and then at its
+/// advertised client URLs.
 fn start(client: &Client, starts: bool) -> Result<(Client, BackupResponse), Failure> {
     let deadline = Instant::now() + PATIENCE;
     while Instant::now() < deadline {

@@ -25,7 +25,7 @@ pub(super) const FORWARDED: [Signal; 6] =
 /// program does not run on unsupervised if quorractl is killed.
 const GUARD: &str = r#"read -r line; kill -s TERM -- "-$0""#;
 
-/// Signals that no longer end this process.
+/// Handlers for a set of signals, which therefore no longer terminate this process.
 pub(super) struct Signals(Vec<(Signal, unix::Signal)>);
 
 impl Signals {
@@ -62,7 +62,8 @@ impl Child {
     ) -> Result<Self, Failure> {
         let mut unrelated = job::descendants(&[]).unwrap_or_default();
         job::adopt_orphans();
-        // Reading the terminal would stop a process outside its foreground group.
+        // Do not pass a terminal on as stdin. The program is not in the terminal's foreground process group,
+        // so a read would suspend it.
         let stdin = if io::stdin().is_terminal() { Stdio::null() } else { Stdio::inherit() };
         let program = command.get_program().to_owned();
         let process = Command::from(command).stdin(stdin).process_group(0).spawn();

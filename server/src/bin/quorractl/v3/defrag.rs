@@ -54,8 +54,10 @@ pub(super) fn run(_: &[&str], flags: &Flags<'_>, out: &mut dyn Write) -> Outcome
     if failed { Err(Failure { code: ERROR, message: String::new() }) } else { Ok(()) }
 }
 
-/// The WAL and checkpoints have no free pages. The only space to reclaim is in unfinished files, which
-/// opening the directory removes.
+/// Defragments the data directory of a stopped member.
+///
+/// The WAL and the checkpoints (Raft snapshots) have no free pages. The only space to reclaim is in
+/// unfinished files, which opening the directory removes.
 pub(super) fn tidy(root: &Path) -> Result<(), String> {
     if !is_taken_over(root) {
         return Err("this is not a Quorra data directory; for etcd's data, use etcdutl".into());

@@ -30,7 +30,7 @@ const POLL: Duration = Duration::from_millis(20);
 const PATIENCE: Duration = Duration::from_secs(30);
 /// How long `abort` waits for the first check of the source.
 const FENCE_CHECK: Duration = Duration::from_secs(5);
-/// How often `finish` tries, if it finds the copy outdated each time.
+/// The most attempts of `finish`, if each finds that the imported data is outdated.
 const ATTEMPTS_MAX: u64 = 3;
 
 pub(super) fn command() -> Command {
@@ -153,7 +153,7 @@ fn end_watch(client: &Client) -> Result<ImportResponse, CallError> {
     }
 }
 
-/// Refuses what can never succeed.
+/// Refuses an action that the import's current phase rules out.
 fn check(action: &str, status: &ImportResponse) -> Outcome {
     let reason = match (action, status.phase.as_str()) {
         (_, "none") => "this cluster was not started with --import-from",

@@ -85,7 +85,8 @@ pub(super) async fn ended(spared: &[Pid]) {
     }
 }
 
-/// Sends SIGTERM, and SIGKILL to the processes that are left after `grace`. Returns whether there were any.
+/// Sends SIGTERM, and then SIGKILL to the processes that are left after `grace`. Returns whether SIGKILL was
+/// needed.
 pub(super) async fn stop(command: Option<Pid>, spared: &[Pid], grace: Duration) -> bool {
     let deadline = Instant::now() + grace;
     let running = || descendants(spared).unwrap_or_else(|| Vec::from_iter(command));
@@ -130,7 +131,7 @@ fn send_to_all(running: impl Fn() -> Vec<Pid>, signal: Signal) -> Vec<Pid> {
 
 fn send(processes: &[Pid], signal: Signal) {
     let failure = |process: &Pid| Some((*process, kill_process(*process, signal).err()?));
-    // Stderr may block, so the reports come last.
+    // Send all signals before reporting any failure, because a write to stderr may block.
     for (process, error) in Vec::from_iter(processes.iter().filter_map(failure)) {
         if signal == Signal::KILL && error != rustix::io::Errno::SRCH {
             let _closed =

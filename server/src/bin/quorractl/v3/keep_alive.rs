@@ -41,7 +41,8 @@ pub(super) struct KeepAlive {
     stream: Option<Stream>,
     attempts: JoinSet<Result<Option<Renewal>, CallError>>,
     next_attempt: Instant,
-    /// The index of the newest attempt's endpoint, unless an attempt has ended since.
+    /// The index of the endpoint that the newest attempt is waiting for, which the next attempt avoids.
+    /// `None` once any attempt has ended.
     silent: Option<usize>,
     needs_login: bool,
     /// A member has said that the lease does not exist.

@@ -125,7 +125,8 @@ fn keep_alive(flags: &Flags<'_>, style: Style, out: &mut dyn Write) -> Outcome {
     Ok(())
 }
 
-/// The header's fields among those of the response, as in etcd's client.
+/// Starts a JSON object with the header's fields at its top level, because etcd's client embeds the header in
+/// the response.
 fn object(header: Option<&ResponseHeader>) -> Object {
     header.map_or_else(Object::default, |header| Object::extending(header))
 }

@@ -121,7 +121,8 @@ pub(super) fn start_settings(
     members: &[Member],
 ) -> [(&'static str, String); 4] {
     let pairs = members.iter().flat_map(|member| {
-        // A member that is being replaced at another address must not share the new one's name.
+        // The member that is being replaced may still be listed, under the same name at another address. Use
+        // its ID as its name, or `--initial-cluster` would merge the two.
         let own = match member.id == new.id {
             true => name.to_owned(),
             false if member.name == name => format!("{:x}", member.id),

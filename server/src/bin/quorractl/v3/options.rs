@@ -54,7 +54,8 @@ pub(super) fn prefix(text: &str) -> Result<&str, Failure> {
     }
 }
 
-/// A path to write to. A directory named `~` is never wanted, and is dangerous to remove.
+/// Checks a path to write to. A leading `~` that the shell has not expanded is refused: a directory of that
+/// name is never wanted, and is dangerous to remove.
 pub(super) fn destination(path: &Path) -> Result<&Path, Failure> {
     match path.to_string_lossy() {
         text if text.starts_with('~') => Err(invalid(format!(

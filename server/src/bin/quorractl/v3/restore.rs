@@ -181,8 +181,8 @@ fn config(flags: &Flags<'_>, member_flags: &[&str]) -> Result<Box<Config>, Failu
     }
 }
 
-/// A relative data directory depends on where the member runs. A member that does not find the restored
-/// data there would bootstrap an empty cluster.
+/// Fails if the data directory is relative, and this seems not to be the member's working directory. The
+/// member would not find the restored data, and would bootstrap an empty cluster.
 fn check_working_directory(config: &Config) -> Outcome {
     let file = config.file.as_deref().filter(|_| config.data_dir.is_relative());
     let file = file.and_then(|it| it.canonicalize().ok());

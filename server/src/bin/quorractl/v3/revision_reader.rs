@@ -98,7 +98,7 @@ pub(super) async fn request<A: Message + Default>(
     })
 }
 
-/// All its reads are linearizable, and see the same revision.
+/// Reads keys and prefixes. All reads are linearizable, and see the same revision.
 pub(super) struct RevisionReader {
     client: Client,
     cluster: Option<u64>,
@@ -162,7 +162,7 @@ pub(super) enum Trigger {
 pub(super) struct Triggers(Option<(Watches, Position)>);
 
 impl Triggers {
-    /// Without a position, there is never a trigger.
+    /// Watches `queries` for changes after `position`. If that is `None`, no trigger ever fires.
     pub(super) fn new(client: &Client, queries: &[Query], position: Option<Position>) -> Self {
         Self(position.map(|position| {
             let mut watches = Watches::without_resuming(client);

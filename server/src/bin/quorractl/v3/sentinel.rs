@@ -40,10 +40,11 @@ kill -s KILL -- "-$0" 2>/dev/null && echo "$1" >&2"#;
 const KILLED: &str = "The watchdog of quorractl lock has died, so its command was killed.";
 /// The lowest mark. It is far above any `RLIMIT_LOCKS` that an administrator would set.
 const MARK_MIN: u64 = 1 << 62;
-/// A process that forks and exits at once can escape one search of `/proc`.
+/// How many times `/proc` is searched for the job. A process that forks and exits at once can escape a single
+/// search.
 const SEARCHES: usize = 10;
 
-/// The watchdog's side. Dropping it ends the shell, and leaves the job alone.
+/// The watchdog's handle to the sentinel. Dropping it ends the sentinel's shell, and leaves the job running.
 pub(super) struct Sentinel {
     /// None on a host without `/bin/sh` or `/proc`.
     shell: Option<Child>,
@@ -117,7 +118,8 @@ fn set_mark() -> u64 {
     mark
 }
 
-/// The sentinel's side, after the watchdog has died. The lock may be about to expire, so there is no SIGTERM.
+/// Kills the job. The sentinel runs this after the watchdog has died. The lock may be about to expire, so
+/// there is no time for SIGTERM first.
 pub(crate) fn run(arguments: &[String]) -> Outcome {
     let misused = || Failure::usage(format!("only quorractl lock can use {ROLE}"));
     let [mark, command] = arguments else { return Err(misused()) };

@@ -86,8 +86,8 @@ impl Place {
             place = &mut taken => return Ok(place?),
             () = interrupts.next() => {}
         }
-        // A put that is already in flight would block other clients for the whole TTL, so try to remove the
-        // key.
+        // A signal has arrived, but the put may already be in flight. Its key would block other clients for
+        // the whole TTL, so try to remove it.
         if let Ok(Ok(mut place)) = timeout(PAUSE, taken).await {
             let _gone = place.leave().await;
         }
@@ -147,7 +147,8 @@ impl Place {
         };
         let own = tokio::select! {
             turn = turn => turn?,
-            // The key may still exist after an outage, but that does not make it the first.
+            // The lease could not be renewed. Fail even if the key has survived an outage, because earlier
+            // keys may still be ahead of it.
             () = self.lease.ended() => return Err(expired()),
         };
         if !self.was_first {
@@ -156,7 +157,8 @@ impl Place {
         if own.kvs.is_empty() { Err(expired()) } else { Ok(own) }
     }
 
-    /// Makes the place count as lost this long before its lease can expire, and returns that time.
+    /// Makes the place count as lost `margin` before its lease can expire. The returned channel has that
+    /// deadline.
     pub(super) fn give_up_before_expiry(&mut self, margin: Duration) -> watch::Receiver<Instant> {
         self.lease.keep_margin(margin)
     }

@@ -111,7 +111,8 @@ pub(crate) fn run(arguments: &[OsString]) -> Outcome {
         let _caught = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);
         let sentinel = Sentinel::start()
             .map_err(|error| failed(ERROR, format!("{program} was not started: {error}")))?;
-        // Take over after half of `DELAY_MAX`, which leaves the sentinel the other half to stop the command.
+        // If this process freezes, the sentinel takes over half of `DELAY_MAX` after the grace period. That
+        // leaves it the other half to stop the command.
         let expect_renewal =
             |left: Duration| sentinel.take_over_after(left + grace + DELAY_MAX / 2);
         expect_renewal(left);
@@ -121,7 +122,8 @@ pub(crate) fn run(arguments: &[OsString]) -> Outcome {
         // Catch these only after the spawn. Otherwise the command would not inherit that `nohup` ignores
         // them.
         let _caught = [SignalKind::hangup(), SignalKind::quit()].map(signal);
-        // Ctrl-Z and signals to the process group reach the command, but no longer this process.
+        // Start a new session, so that Ctrl-Z and signals to the process group reach the command, but no
+        // longer this process.
         if os::ADOPTS_ORPHANS {
             let _is_no_group_leader = setsid();
         }

@@ -187,7 +187,7 @@ impl Watches {
             return Some((id, told));
         }
         events.append(&mut told.events);
-        // A watch can only resume at the start of a revision.
+        // Hold fragments back until the last one, because a watch can only resume at the start of a revision.
         if told.fragment {
             self.fragments.insert(id, events);
             return None;

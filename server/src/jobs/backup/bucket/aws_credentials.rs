@@ -134,8 +134,9 @@ impl Source for AwsSource {
                 .with_config(Key::WebIdentityTokenFile, token_file)
                 .with_config(Key::RoleArn, role)
                 .with_config(Key::RoleSessionName, session),
-            // The transport supplies the origin and the token. The support of `object_store` for Pod Identity
-            // panics if the token file ends with a newline.
+            // Configure only the URL's path, and let our HTTP transport add the origin and the token. The Pod
+            // Identity support of `object_store` is avoided, because it panics if the token file ends with a
+            // newline.
             Self::Container { url, token } => {
                 let token = token.map(|it| it.parse()).transpose();
                 let token =

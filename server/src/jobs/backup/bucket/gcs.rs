@@ -41,7 +41,7 @@ pub(super) fn connect(bucket: &str, access: &Access) -> Result<Box<dyn Store>, S
 
 #[derive(PartialEq)]
 enum GoogleSource {
-    /// The content is compared to notice a rotation.
+    /// A credentials file. Its content is kept, so that a comparison notices when the file is rotated.
     File { path: String, content: String },
     /// The service account of an instance, or GKE's Workload Identity.
     Metadata(Url),

@@ -10,7 +10,8 @@ use object_store::client::HttpRequest;
 
 type Response = http::Response<Vec<u8>>;
 
-/// A 404 without one of these codes may come from a proxy or from a wrong endpoint.
+/// The error codes which say that an object or bucket does not exist. A 404 without one of them may come from
+/// a proxy or from a wrong endpoint.
 const ABSENT: [&str; 4] = ["NoSuchKey", "NoSuchBucket", "BlobNotFound", "ContainerNotFound"];
 const EXCERPT_CHARS: usize = 300;
 

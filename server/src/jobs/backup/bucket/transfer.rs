@@ -11,7 +11,7 @@ use object_store::{GetOptions, MultipartUpload, ObjectMeta, ObjectStoreExt};
 
 use super::Client;
 
-/// S3 allows 10,000 parts, so an object can have 156 GiB.
+/// The size of a part. S3 allows 10,000 parts, so an object can have up to 156 GiB.
 const PART_BYTES: usize = 16 << 20;
 const RANGE_BYTES: u64 = 8 << 20;
 /// The first range is small, because some readers need only the header.

@@ -41,7 +41,7 @@ const CONNECT_TIME: Duration = Duration::from_secs(5);
 const SILENCE_TIME: Duration = Duration::from_secs(20);
 /// Replaces `SILENCE_TIME` while the server assembles a multipart upload, which can take several minutes.
 const COMPLETION_TIME: Duration = Duration::from_secs(600);
-/// In bytes per second.
+/// The slowest upload rate that the timeouts allow for, in bytes per second.
 const UPLOAD_RATE_MIN: u64 = 64 << 10;
 const REQUEST_TIME: Duration = Duration::from_secs(300);
 /// S3 closes idle connections after about 20 seconds.

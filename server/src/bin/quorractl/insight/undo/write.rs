@@ -19,7 +19,8 @@ use crate::failure::Failure;
 
 /// Every server's gRPC layer accepts a message of this size.
 const BATCH_BYTES: usize = 512 << 10;
-/// How often the comparisons of ranges may fail.
+/// The most attempts at a transaction with range comparisons, which fail when another client writes to a
+/// range.
 const ATTEMPTS_MAX: usize = 20;
 /// The most range comparisons in one transaction. They fit beside 4,000 writes within the default
 /// `--max-txn-ops`.

@@ -1,5 +1,5 @@
-//! The health checks of `catalog register`. The reason of a failure is published, so it never has a URL,
-//! a command or their output.
+//! The health checks of `catalog register`. The reason for a failed check is stored in a key that others can
+//! read, so it never includes the check's URL, command or output.
 
 use std::convert::Infallible;
 use std::error::Error;

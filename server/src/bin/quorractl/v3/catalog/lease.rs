@@ -44,7 +44,7 @@ impl Lease {
         Self { login: Rc::clone(&self.login), ..Self::new(self.client.clone(), self.ttl_seconds) }
     }
 
-    /// Connects and authenticates, unless that is done.
+    /// Connects and authenticates, unless that has already succeeded.
     pub(super) async fn log_in(&self) -> Result<(), RequestError> {
         let connect = || async {
             let endpoint = self.client.pinned();

@@ -32,7 +32,8 @@ impl Health {
         self.state == State::Passing
     }
 
-    /// Takes the failure of a check, or none. Returns whether the state or the reason has changed.
+    /// Records the result of a check: the reason for its failure, or `None` if it passed. Returns whether
+    /// `state` or `reason` has changed.
     pub(super) fn observe(&mut self, failure: Option<String>) -> bool {
         let (before, has_passed) = ((self.state, self.reason.clone()), failure.is_none());
         let count = if self.streak.0 == has_passed { self.streak.1.saturating_add(1) } else { 1 };
@@ -82,7 +83,8 @@ pub(super) fn needs_repair(found: Option<&KeyValue>, value: &str, lease: i64) ->
     found.is_none_or(|found| found.lease == 0 || (found.lease == lease && found.value != value))
 }
 
-/// The pause after so many failures in a row. `random` spreads the instances that an outage has hit together.
+/// The pause before a retry, after `failures` failures in a row. `random` adds jitter, so that the instances
+/// do not all retry at once after an outage.
 pub(super) fn pause(failures: u32, random: u16) -> Duration {
     let half = PAUSE_MIN.saturating_mul(2_u32.saturating_pow(failures)).min(PAUSE_MAX) / 2;
     half + half * u32::from(random) / u32::from(u16::MAX)

@@ -1,4 +1,6 @@
 //! The instances that should get traffic, as `catalog list` and templates see them.
+//!
+//! Each such instance of a service has a *record*: a key in the catalog with its address and metadata.
 
 use std::collections::BTreeMap;
 

@@ -132,7 +132,7 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     })
 }
 
-/// Without a child, this never returns.
+/// Waits until the child process has exited. Without a child, this never returns.
 async fn exited(child: Option<&mut Child>) {
     match child {
         Some(child) => drop(child.exited().await),
@@ -148,7 +148,8 @@ async fn discovered(mut attempt: Result<Client, Failure>, flags: &Flags<'_>) -> 
             Err(failure) => log(format_args!("{}. Retrying.", failure.message.trim_end())),
         }
         sleep(LOOKUP_PAUSE).await;
-        // The resolver starts a runtime, which it cannot do on this thread.
+        // Use another thread: the DNS resolver starts its own async runtime, which it cannot do inside this
+        // thread's runtime.
         let prepare = || Client::prepare(flags, &mut io::stderr());
         attempt = std::thread::scope(|it| it.spawn(prepare).join()).expect("it does not panic");
     }

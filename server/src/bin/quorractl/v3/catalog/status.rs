@@ -99,7 +99,8 @@ impl<'a> StatusKey<'a> {
         }
     }
 
-    /// Returns when the lease is gone.
+    /// Grants and renews the lease, and keeps the status key at `value`. Returns when the lease is gone, or
+    /// on an error.
     async fn keep_lease(&mut self, value: &str, takes_over: &mut bool) -> Result<(), RequestError> {
         self.lease.log_in().await?;
         // Read first, so that a user without permission on the key fails before a lease is granted.

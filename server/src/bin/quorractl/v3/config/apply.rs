@@ -106,7 +106,8 @@ pub(super) fn command() -> Command {
         )
 }
 
-/// The conditions under which the changes were approved.
+/// What the user reviewed before this apply, if given: the revision of the keys, and the digest of the
+/// planned changes.
 struct Review<'a> {
     revision: Option<i64>,
     digest: Option<&'a str>,
@@ -200,8 +201,9 @@ fn apply(
             Ok(response) if !response.succeeded => {}
             Ok(response) => {
                 let revision = header(response.header.as_ref()).revision;
-                // The comparison cannot see concurrent deletions, so check the key count. If it differs,
-                // deleted keys that had a lease or are excluded are no reason to fail.
+                // The transaction's comparison cannot see concurrent deletions, so check the key count. If it
+                // differs, read the keys as they were just before the write: deleted keys that had a lease or
+                // are excluded are no reason to fail.
                 let is_intact = bulk_txn::count_before(&response) == live.len().try_into().ok()
                     || read(client, prefix, Some(revision - 1))
                         .is_ok_and(|(before, _)| modified(&live, &before).is_empty());
@@ -226,7 +228,8 @@ fn apply(
     Err(ApplyError::Contended)
 }
 
-/// The status code says whether the write can have been applied. The text only selects the advice.
+/// Converts the error of the transaction. Its status code decides whether the write may have been applied,
+/// and its text only selects the advice for the user.
 fn classify(error: CallError, plan: &Plan, bytes: usize) -> ApplyError {
     use Code::{InvalidArgument, PermissionDenied, ResourceExhausted, Unauthenticated};
     let Some(InvalidArgument | PermissionDenied | ResourceExhausted | Unauthenticated) =

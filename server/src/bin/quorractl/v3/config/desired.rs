@@ -158,7 +158,8 @@ impl<'a> Desired<'a> {
         }
         let has_file = |layer: &Layer| layer.names.iter().any(|it| it == name);
         for (at, Layer { root, empty, .. }) in self.layers.iter().enumerate() {
-            // The key would be deleted, or fall back to the value of an earlier layer.
+            // An empty directory suggests an incomplete checkout. A key below it would be deleted, or fall
+            // back to the value of an earlier layer.
             if let Some(directory) = empty.iter().find(|it| !it.is_empty() && name.starts_with(it))
                 && !self.layers[at + 1..].iter().any(has_file)
             {
@@ -208,7 +209,8 @@ impl<'a> Desired<'a> {
     }
 }
 
-/// Refuses a path such as `prod/secrets/` as a pattern for the directory `prod`. It would protect nothing.
+/// Refuses a pattern that begins with a given directory, such as `prod/secrets/` for `prod`. Patterns are
+/// relative to that directory, so it would match nothing.
 pub(super) fn check_patterns(
     flags: &Flags<'_>,
     flag: &'static str,

@@ -25,7 +25,7 @@ const DIFFERENT: u8 = 1;
 pub(crate) const TROUBLE: u8 = 2;
 pub(crate) const EXIT_CODES: [(u8, &str); 2] =
     [(DIFFERENT, "There are differences."), (TROUBLE, "There was an error.")];
-/// After this time, diffs are still correct but no longer minimal.
+/// The time limit of the search for a minimal diff. After it, diffs are still correct but may be longer.
 const SEARCH_TIME: Duration = Duration::from_secs(2);
 
 pub(super) fn command() -> Command {
@@ -103,7 +103,7 @@ fn sizes(kind: &str, change: &Change) -> String {
     format!("{kind} value: {old} bytes before, {new} after.\n")
 }
 
-/// Keys are in base64, as in all JSON output of the v3 API.
+/// The plan as JSON. Keys are in base64, as in all JSON output of the v3 API.
 pub(super) fn as_json(plan: &Plan, revision: i64) -> Value {
     let change = |it: &Change| json!({ "action": it.action(), "key": STANDARD.encode(&it.key) });
     json!({

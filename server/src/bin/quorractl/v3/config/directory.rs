@@ -117,7 +117,8 @@ pub(super) fn export(root: &Path, files: &Files) -> Result<(), FileError> {
     if fs::read_dir(root).map_err(at(root))?.next().is_some() {
         return Err(FileError::NotEmpty(root.into()));
     }
-    // Applying half an export with --prune would delete the other half.
+    // Mark the export as incomplete until it is done. Applying half an export with `--prune` would delete the
+    // keys of the other half.
     let marker = root.join(INCOMPLETE);
     create(&marker, b"").map_err(at(&marker))?;
     let written = files.iter().try_for_each(|(name, content)| {

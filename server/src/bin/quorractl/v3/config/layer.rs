@@ -17,7 +17,8 @@ use crate::v3::report::log;
 
 const IGNORE_FILE: &str = ".quorraignore";
 
-/// The ignore files of a directory further up in the repository. They select no files, but show what may be secret.
+/// The ignore files of a directory above the layer, in the same repository. Their patterns exclude no files,
+/// and are only used to detect files that may be secret.
 struct Ancestor {
     path: PathBuf,
     /// The relative path from this directory to the layer's root, with a final slash.
@@ -105,8 +106,8 @@ impl Layer {
         files.into_iter().filter(|it| self.uses_gitignore && it.is_file()).collect()
     }
 
-    /// Reads the ignore files above the root, up to the top of the repository. They select no files, so an
-    /// invalid one is no error.
+    /// Reads the ignore files above the layer's root, up to the top of the repository. They exclude no files,
+    /// so an invalid one is no error.
     fn read_ancestors(&self) -> Vec<Ancestor> {
         let root = &self.root;
         let read = |path: &Path| {

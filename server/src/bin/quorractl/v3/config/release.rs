@@ -71,7 +71,7 @@ fn key_of(prefix: &str, number: u64) -> String {
     format!("{ROOT}{prefix}/{number:010}")
 }
 
-/// None for a key that another program has put among the releases.
+/// The release number in `key`. `None` for a key that another program has put among the releases.
 pub(super) fn number_of(prefix: &str, key: &[u8]) -> Option<u64> {
     let number = str::from_utf8(key).ok()?.rsplit('/').next()?.parse().ok()?;
     (number < u64::MAX && key_of(prefix, number).as_bytes() == key).then_some(number)

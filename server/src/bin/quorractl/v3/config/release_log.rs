@@ -1,4 +1,5 @@
-//! `config log`: lists the releases of a prefix.
+//! `config log`: lists the *releases* of a prefix, the records that `config apply --message` writes with its
+//! changes.
 
 use std::io::{self, BufWriter, Write};
 
@@ -64,7 +65,8 @@ pub(super) fn run(flags: &Flags<'_>, out: &mut dyn Write) -> Outcome {
     Ok(out.flush()?)
 }
 
-/// The message is indented, so that it cannot pass for a change or for another release.
+/// Prints one release. Its message is indented, so that the text cannot be mistaken for a change or for
+/// another release.
 fn print(Entry { release, revision, record }: &Entry, out: &mut dyn Write) -> io::Result<()> {
     let Release { note, created, updated, deleted, changes } = record;
     let (time, author) = (go::visible(&note.time), go::visible(&note.author));

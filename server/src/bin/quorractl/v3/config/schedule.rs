@@ -48,7 +48,8 @@ impl Schedule {
         self.burst = None;
     }
 
-    /// A new output is reloaded at once, even while a failed reload waits for its retry.
+    /// Records whether `--reload` still has to run. For a new output it is due at once, even if a failed
+    /// reload is waiting for its retry.
     pub(super) fn owe_reload(&mut self, is_owed: bool, is_new_output: bool) {
         let retry = self.reload_at.filter(|_| !is_new_output);
         self.reload_at = is_owed.then(|| retry.unwrap_or_default());

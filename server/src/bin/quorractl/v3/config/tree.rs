@@ -10,7 +10,8 @@ use super::listed;
 use crate::go;
 
 const SEGMENT_BYTES_MAX: usize = 255;
-/// This leaves a quarter of Linux's `PATH_MAX` for the directory.
+/// The length limit of a relative path. It leaves a quarter of Linux's `PATH_MAX` for the directory that
+/// holds the files.
 const PATH_BYTES_MAX: usize = 3072;
 
 /// The contents of files, by their relative paths.
@@ -22,7 +23,7 @@ pub(super) enum BadName {
     Empty,
     #[error("has the path segment . or ..")]
     Dots,
-    /// Git runs commands that it finds in such a directory.
+    /// The path has a `.git` component. Git would run commands that it finds in such a directory.
     #[error("has the path segment .git")]
     Git,
     #[error("has the reserved path segment {INCOMPLETE}")]

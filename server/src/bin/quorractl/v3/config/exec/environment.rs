@@ -10,10 +10,12 @@ use crate::v3::config::listed;
 
 /// Linux's limit for `NAME=VALUE` and its terminator.
 const VARIABLE_BYTES_MAX: usize = 128 << 10;
-/// Half of Linux's usual limit, which also covers the arguments and the inherited variables.
+/// The limit on the total size of the variables. It is half of Linux's usual limit, which must also cover the
+/// arguments and the inherited variables.
 const TOTAL_BYTES_MAX: usize = 1 << 20;
 
-/// These make a loader, shell or interpreter run other code, or redirect connections and trust.
+/// The variables that keys may not set by default. They make a loader, shell or interpreter run other code,
+/// redirect connections, or change which certificates are trusted.
 const PROTECTED: &str = "\
     PATH HOME SHELL USER LOGNAME PWD TMPDIR EDITOR VISUAL PAGER BROWSER LESSOPEN LESSCLOSE XDG_* \
     LD_* DYLD_* GLIBC_TUNABLES GCONV_PATH LOCPATH NLSPATH HOSTALIASES RES_OPTIONS LOCALDOMAIN \
@@ -116,7 +118,8 @@ impl Rules<'_> {
         rest.iter().map(convert).collect()
     }
 
-    /// Without the byte order mark and the final line end of a text file.
+    /// The variable's value for a key's value: without the byte order mark and the final line end of a text
+    /// file.
     fn value(&self, value: &Bytes) -> Bytes {
         if self.is_raw {
             return value.clone();

@@ -21,13 +21,13 @@ use crate::v3::report::log;
 pub(super) struct Supervisor<'a> {
     pub(super) program: &'a OsStr,
     pub(super) arguments: &'a [&'a OsStr],
-    /// Sent instead of a restart.
+    /// If set, the program gets this signal when its variables change, instead of being restarted.
     pub(super) change_signal: Option<Signal>,
     pub(super) stop_timeout: Duration,
 }
 
 impl Supervisor<'_> {
-    /// No shell is involved.
+    /// The command that runs the program with these variables, directly and not through a shell.
     pub(super) fn command(&self, variables: &Variables) -> Command {
         let mut command = Command::new(self.program);
         command
@@ -85,7 +85,7 @@ impl Supervisor<'_> {
         }
     }
 
-    /// Only names are logged, because values can be secrets.
+    /// Logs which variables have changed. Only names are logged, because values can be secrets.
     fn log_change(&self, old: &Variables, Version { variables: new, revision }: &Version) {
         let names = old.keys().chain(new.keys()).filter(|it| old.get(*it) != new.get(*it));
         let names = listed(BTreeSet::from_iter(names).into_iter().cloned());

@@ -40,7 +40,8 @@ pub(super) enum AccessError {
     Owner(Owner),
 }
 
-/// Who may use a file or directory. Without an owner or an ACL, it keeps what it was created with.
+/// The owner, mode and ACL to give to a new file or directory. If `owner` or `acl` is `None`, the file keeps
+/// the one that it was created with.
 #[derive(Clone)]
 pub(super) struct Access {
     owner: Option<Owner>,

@@ -1,4 +1,4 @@
-//! Hands a result to its program: stage, check, install, reload. Without `--to`, it prints the result.
+//! Delivers the result of `config render` to the program that uses it. Without `--to`, the result is printed.
 //!
 //! The result is first written to a temporary path, as the *candidate*. If `--check` accepts it, it replaces
 //! the *output* at `--to`, and `--reload` runs. A *hook* is the shell command of either flag.
@@ -84,7 +84,7 @@ impl Delivery {
     }
 }
 
-/// Runs the check of a candidate, or else the reload.
+/// Runs the `--check` hook if a candidate is given, and otherwise the `--reload` hook.
 fn run(
     hook: &Hook,
     candidate: Option<&Path>,

@@ -174,7 +174,8 @@ fn decode_base64(text: &str) -> Result<String, &'static str> {
         .map_err(|_| "is not UTF-8 once decoded. Deliver binary files with --prefix")
 }
 
-/// The error names the key that holds the text, but not the text, which may be a secret.
+/// The error for a text that cannot be converted. It names the key that holds the text, but does not quote
+/// the text, which may be a secret.
 fn bad_value(inputs: &SharedInputs, text: &str, problem: &str) -> Error {
     let key = inputs.lock().key_with_value(text).map(|key| format!(" of {}", go::quote(&key)));
     error(format!("the value{} {problem}", key.unwrap_or_default()))

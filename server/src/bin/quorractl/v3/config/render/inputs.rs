@@ -24,7 +24,7 @@ use crate::v3::revision_reader::{Position, Query, ReadError, RevisionReader, Tri
 
 /// The limit on distinct keys and prefixes in one round. Each costs a request and a watch.
 const QUERIES_MAX: usize = 10_000;
-/// A template can call `warn()` in a loop.
+/// The limit on warnings, because a template can call `warn()` in a loop.
 const WARNINGS_MAX: usize = 1000;
 
 #[derive(Debug, thiserror::Error)]
@@ -107,7 +107,8 @@ impl Inputs {
         }
     }
 
-    /// Continues with the instances of an earlier run. The time since then counts as a broken watch.
+    /// Loads the instances that an earlier run has saved. Changes since then were missed, so this is handled
+    /// like a broken watch.
     pub(super) fn load_services(&mut self, path: &Path) -> Result<(), SavedServicesError> {
         for (name, list) in saved_services::load(path, &self.catalog_prefix)? {
             self.retention.restore(name, list);
@@ -120,7 +121,7 @@ impl Inputs {
         saved_services::save(path, &self.catalog_prefix, self.retention.lists())
     }
 
-    /// The next read chooses a new revision.
+    /// Starts a round, and logs in if necessary. The round's first read chooses a new revision.
     pub(super) fn begin_round(&mut self, now: Duration) -> Result<(), InputError> {
         (self.reader, self.began) =
             (RevisionReader::new(&self.client, None), (now, Instant::now()));
@@ -155,7 +156,8 @@ impl Inputs {
         self.gap = self.gap.max(Gap::Interruption);
     }
 
-    /// When instances without a record are dropped again, if that is suspended after an outage.
+    /// After an outage, instances without a record are kept for a while. Returns when that period ends, if
+    /// one is running.
     pub(super) fn removals_resume(&self) -> Option<Duration> {
         self.retention.hold_end()
     }
@@ -178,8 +180,8 @@ impl Inputs {
         }
     }
 
-    /// Whether all addresses of a service are drained or taken by others. Even an empty result must then
-    /// replace the last output, which sends requests to them.
+    /// Whether all addresses of some service are drained, or taken by other services. Even an empty result
+    /// must then replace the last output, which would keep sending traffic to those addresses.
     pub(super) fn has_displaced_service(&self) -> bool {
         self.round.services.values().any(|list| list.instances.is_empty())
     }
@@ -335,7 +337,7 @@ fn retention_warning(name: &str, list: &List, kept: Option<Kept>) -> Option<Stri
         Kept::LastOnes => format!("{name:?} has no instances, so its last ones are kept"),
     };
     let since = *list.kept_since.values().min()?;
-    // The text changes each hour, so it is logged again.
+    // A warning is logged again only when its text changes. Including the hours repeats it once an hour.
     let age = match Timestamp::now().duration_since(since).as_hours() {
         ..=0 => String::new(),
         hours => format!(", for {hours}h"),

@@ -182,8 +182,8 @@ impl Output {
         for leftover in [&plain, &extended] {
             remove(leftover).map_err(at(leftover))?;
         }
-        // Some checkers need the extension. Otherwise it is left off, because a program that reads
-        // `*.json` could find the candidate.
+        // Some `--check` commands need the output's file extension. Without a check, the candidate has none,
+        // because a program that reads `*.json` could pick it up.
         let path = if is_checked { extended } else { plain };
         let mut candidate = Candidate { path, obstacle: None, lost_owner: None };
         let is_staged = match content {
@@ -199,7 +199,7 @@ impl Output {
         candidate: &Candidate,
         needs_reload: bool,
     ) -> Result<(), OutputError> {
-        // This comes first, so that a crash cannot lose the reload.
+        // Record the owed reload before replacing the output, so that a crash in between cannot lose it.
         let is_newly_owed = needs_reload && !self.owes_reload;
         if is_newly_owed {
             self.set_owes_reload(true)?;
@@ -273,7 +273,7 @@ impl Output {
             file.set_permissions(Permissions::from_mode(mode))
                 .map_err(|error| io::Error::other(format!("cannot set --mode: {error}")))?;
         }
-        // The file grows first, so that a full disk leaves the old content.
+        // Grow the file before overwriting it, so that a full disk leaves the old content intact.
         let old_size = file.metadata()?.len();
         let (head, tail) = content.split_at(old_size.min(content.len() as u64) as usize);
         file.write_all_at(tail, old_size)
@@ -357,7 +357,7 @@ impl Output {
                 above = parent;
             }
             let path = path_of(staged, name);
-            // A hard link needs no space and no sync.
+            // Hard-link an unchanged file from the current generation, which needs no space and no sync.
             if !is_same(name) || fs::hard_link(path_of(&current, name), &path).is_err() {
                 let access = directories[above]
                     .inherited(false)

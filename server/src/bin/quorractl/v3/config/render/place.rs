@@ -27,7 +27,7 @@ const GENERATIONS_MAX: u64 = 16;
 
 pub(super) struct Place {
     pub(super) path: PathBuf,
-    /// The directory of the other files.
+    /// The directory of the `.NAME.quorra*` files.
     pub(super) directory: PathBuf,
     /// `.NAME.quorra`
     pub(super) stem: String,
@@ -40,11 +40,12 @@ impl Place {
             return Err(OutputError::Foreign(path));
         };
         let stem = format!(".{}.quorra", name.display());
-        // Joining drops a trailing slash, which would follow the link.
+        // Rebuild the path to drop a trailing slash, with which the OS would follow an output that is a
+        // symbolic link.
         Ok(Self { directory: parent.into(), path: parent.join(name), stem })
     }
 
-    /// Keeps the other files below `$TMPDIR`, where the next run of this user finds them.
+    /// Keeps the `.NAME.quorra*` files below `$TMPDIR`, where this user's next run finds them.
     pub(super) fn use_temporary_directory(&mut self) -> Result<(), OutputError> {
         let user = rustix::process::geteuid().as_raw();
         let root = std::env::temp_dir().join(format!("quorractl-{user}"));

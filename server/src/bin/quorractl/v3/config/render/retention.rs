@@ -15,7 +15,7 @@ use jiff::Timestamp;
 
 use crate::v3::catalog::record::{Address, Instances};
 
-/// How long removals wait after an outage.
+/// How long instances without a record are still rendered after an outage.
 const HOLD: Duration = Duration::from_secs(30);
 /// How many services without records are remembered.
 const ABSENT_MAX: usize = 1000;

@@ -1,4 +1,7 @@
-//! Stores the rendered instances beside the output, so that a restarted `--watch` still has them.
+//! Stores the service instances that `config render` has rendered in a file beside its output, so that a
+//! restarted `--watch` still knows them.
+//!
+//! A *record* is the entry with which an instance is registered in the service catalog.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -32,7 +35,8 @@ struct Saved {
     kept_since: BTreeMap<String, BTreeMap<String, String>>,
 }
 
-/// Validates the records like those from the cluster. Those of another catalog are ignored.
+/// Reads the saved records, and validates them like records from the cluster. Records that were saved for
+/// another catalog prefix are ignored.
 pub(super) fn load(
     path: &Path,
     catalog_prefix: &str,

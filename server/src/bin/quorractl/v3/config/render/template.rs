@@ -89,7 +89,7 @@ impl Template {
         Ok(template)
     }
 
-    /// After an error, the previous template stays.
+    /// Compiles `source`, and makes it the current template. After an error, the previous template stays.
     fn compile(&mut self, source: String) -> Result<(), Error> {
         let mut environment = self.environment.clone();
         // An editor's byte order mark would make most configuration files invalid.
@@ -131,7 +131,8 @@ impl Template {
     }
 }
 
-/// A shipped template lists its variables in its first comment.
+/// Warns of given variables that a built-in template does not use. Such a template lists its variables in its
+/// first comment.
 fn warn_of_unknown_variables(template: &str, source: &str, variables: &[(String, String)]) {
     let declared =
         source.lines().filter_map(|it| it.trim().strip_prefix("--var ")?.split_once('='));

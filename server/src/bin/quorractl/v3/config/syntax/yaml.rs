@@ -129,7 +129,8 @@ fn node(value: &Value) -> String {
     let indented = |value| node(value).replace('\n', "\n  ");
     let entry = |(key, value)| {
         let (name, separator) = (indented(key), if is_block(value) { "\n  " } else { " " });
-        // An implicit key must be one short line.
+        // YAML allows `key: value` only for a key of one short line. Any other needs the explicit form
+        // `? key`.
         let name = if is_block(key) || name.len() > 1000 { format!("? {name}\n") } else { name };
         format!("{name}:{separator}{}", indented(value))
     };
