@@ -49,6 +49,10 @@ pub struct Connection {
     tls: Option<Arc<rustls::ClientConfig>>,
 }
 
+// These traits are part of the released API. `tls` lacks them, but it is only compared by address.
+impl std::panic::UnwindSafe for Connection {}
+impl std::panic::RefUnwindSafe for Connection {}
+
 impl Connection {
     /// Connects to where a URL points.
     ///
