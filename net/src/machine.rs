@@ -160,7 +160,7 @@ pub enum Action {
         /// Whether what is left of the output is dropped.
         at_once: bool,
     },
-    /// Open a connection to this URL (`http://host:port`); names are resolved anew each time.
+    /// Open a connection to this URL (`http://host:port`); names are resolved again each time.
     Connect(ConnectionId, String),
     /// Perform these disk operations. See `replica::Effect::Disk`.
     Disk(Lane, Ticket, Vec<DiskOp>),

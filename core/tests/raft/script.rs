@@ -1,5 +1,5 @@
 //! Golden scripts: commands, `---`, and the trace of what they did. `UPDATE_SCRIPTS=1 cargo test`
-//! writes the traces anew; they are then read in review.
+//! writes the traces again; they are then read in review.
 //!
 //! A line that begins with `-` is not traced. Member ids are numbers, positions are `index@term`.
 

@@ -148,7 +148,7 @@ pub struct Host {
     /// `--enable-v2` was not given, so the cluster's data decides whether v2 is served: see
     /// `with_implicit_v2`.
     is_v2_implicit: bool,
-    /// The cluster key is being generated or proposed.
+    /// This member is generating or proposing the cluster key, with which members authenticate each other.
     key_is_asked: bool,
     /// The cluster version that was logged last, or empty.
     told_version: String,
@@ -387,7 +387,7 @@ impl Machine for Host {
 }
 
 impl Host {
-    /// The replica, for the simulator's checks and for recordings.
+    /// The replica, so that the simulator, fuzz targets and benchmarks can inspect its state.
     #[must_use]
     pub fn replica(&self) -> &Replica {
         &self.replica

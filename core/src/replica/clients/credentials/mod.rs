@@ -2,7 +2,7 @@
 //! outside the event loop, and caches the results.
 //!
 //! bcrypt deliberately takes tens of milliseconds, so it runs as a job. The cache holds digests of the stored
-//! hash and the password, keyed with a secret that is generated anew after each start. A digest does not
+//! hash and the password, keyed with a secret that is generated after each start. A digest does not
 //! reveal the password. It covers the stored hash, so it stops matching once the password is changed or the
 //! user is removed.
 //!

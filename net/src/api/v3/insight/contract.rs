@@ -1,4 +1,4 @@
-//! `docs/quorra.proto` is made from the declarations: `QUORRA_PROTO=write cargo test` writes it anew.
+//! `docs/quorra.proto` is made from the declarations: `QUORRA_PROTO=write cargo test` writes it again.
 //! The table of methods in `docs/reference/diagnostics-api.md` is checked against them.
 
 use std::collections::BTreeMap;

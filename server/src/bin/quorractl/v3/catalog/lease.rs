@@ -1,6 +1,6 @@
 //! A lease of `catalog register`.
 //!
-//! Its ID is chosen here, at random, and anew whenever a revocation begins. So a grant can be repeated after
+//! Its ID is chosen here, at random, and again whenever a revocation begins. So a grant can be repeated after
 //! a timeout, an expiry or a restore, and a late revocation cannot remove a newer registration.
 
 use std::rc::Rc;
