@@ -281,6 +281,11 @@ impl Follower {
         round: u64,
         out: &mut Output,
     ) {
+        // Only this leader creates entries of its term, so the logs match up to such an entry. No append may
+        // follow to show that, if the leader has got an acknowledgement from before this member's restart.
+        if commit_index > state.verified && state.log.term(commit_index) == Some(state.term()) {
+            state.verified = commit_index;
+        }
         state.commit(commit_index.min(state.verified));
         if mem::replace(&mut self.round, round) != round {
             let answer = Message::HeartbeatAnswer { term: state.term(), round };
