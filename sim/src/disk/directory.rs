@@ -114,7 +114,9 @@ impl RecordFiles for LentDisk {
         let mut content = disk.record_files.get(&file).ok_or(StartError::Disk)?.to_vec();
         let sectors = Vec::from_iter(text.as_bytes().chunks(SECTOR_BYTES));
         let grows = sectors.len() > content.len().div_ceil(SECTOR_BYTES);
-        let needs_space = grows || disk.fails_overwrites();
+        let is_refused = disk.fails_overwrites();
+        disk.space.has_refused_overwrite |= is_refused && file == RecordFile::History;
+        let needs_space = grows || is_refused;
         let result = disk.change(needs_space, sectors.len(), |_, sector| {
             let (start, bytes) = (sector * SECTOR_BYTES, sectors[sector]);
             content.resize(content.len().max(start + bytes.len()), 0);

@@ -20,11 +20,18 @@ pub(crate) struct Space {
     pub(crate) reserve: u64,
     /// Applies while [`Condition::full`](super::Condition::full) is set.
     pub(crate) shortage: Shortage,
+    /// An overwrite of `member/history` has failed for lack of space.
+    pub(crate) has_refused_overwrite: bool,
 }
 
 impl Default for Space {
     fn default() -> Self {
-        Self { size: 8 << 30, reserve: DOCUMENTED_RESERVE_BYTES, shortage: Shortage::Total }
+        Self {
+            size: 8 << 30,
+            reserve: DOCUMENTED_RESERVE_BYTES,
+            shortage: Shortage::Total,
+            has_refused_overwrite: false,
+        }
     }
 }
 

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorra_core::history::HistoryId;
+use quorra_core::history::{HistoryId, Stage};
 use quorra_core::identity::MemberId;
 use quorra_core::replica::Replica;
 
@@ -45,6 +45,16 @@ impl LateRestores {
         is_named: bool,
     ) -> Verdict {
         let history = replica.state().history().map(|it| it.id);
+        // A member that stopped in the first moments of a history may not know that its first entries were
+        // committed. If a quorum elects it, nobody can tell that from a new history, which so begins now.
+        if history.is_none()
+            && let Stage::Initial { proposed: Some(root), .. } = replica.standing().stage
+            && replica.raft().leader() == Some(replica.id())
+            && let Some((began, _)) = self.histories.get_mut(&root.id())
+            && self.last_turns.get(&(replica.id(), Some(root.id()))) < Some(&(*began + SECOND))
+        {
+            *began = now;
+        }
         self.restored[at].take_if(|_| is_named);
         if history.is_none() && self.restored[at].is_some() {
             return Ok(());

@@ -73,10 +73,10 @@ impl OperatorWorld {
             meeting.current += TICK;
             meeting.total += if meeting.current > REDIAL { TICK } else { 0 };
             let mut processes = pair.iter().flat_map(|at| &self.fleet.machines[*at].process);
-            // Early in a contact, a member may have stopped serving because of a third history. That decides
-            // nothing for this pair.
+            // Early in a contact, a member may have stopped serving because of a third history, or still be
+            // paused from an earlier contact. That decides nothing for this pair.
             let histories = BTreeSet::from_iter(self.services.iter().filter_map(|it| it.history));
-            let is_decided = (histories.len() == 2 || meeting.current > REDIAL)
+            let is_decided = (histories.len() == 2 && meeting.lasts || meeting.current > REDIAL)
                 && processes.any(|it| it.host.is_withdrawn());
             if meeting.due.is_none() && (is_decided || meeting.total + REDIAL >= GRACE) {
                 meeting.due = Some(self.fleet.now);
