@@ -36,8 +36,8 @@ impl HistoryId {
         Self::derive(key, &[b"forced history", &parent.0.to_le_bytes(), &seed.to_le_bytes()])
     }
 
-    /// If this history began with `--force-new-cluster`, all histories that are forced from it, once or
-    /// repeatedly, have this ID among their removed members.
+    /// If this history began with `--force-new-cluster`, the histories that are forced from it, once or
+    /// repeatedly, have this ID among their removed members. Versions before 0.5.0 did not add it.
     #[must_use]
     pub fn marker(self) -> MemberId {
         // The top bit keeps it out of the range that `store::fork_marker` reserves.

@@ -7,8 +7,10 @@
 //!
 //! - Below format level 3, which lacks the `Fork` command, a random ID from a reserved range. The history's
 //!   ID is derived from these markers and the cluster key (the members' shared secret).
-//! - At every level, one marker for each ancestor that was itself forced. It proves the descent to members of
-//!   that ancestor, however their membership has changed since.
+//! - Since version 0.5.0, the [marker](HistoryId::marker) of each forced history: of the ancestors at every
+//!   level, and of the new history from level 3 on.
+//!
+//! Descendants inherit the markers, which is how they prove their descent. See `State::descent_markers`.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -36,15 +38,20 @@ pub(crate) fn of_ancestors(key: &PeerKey, parent: History, membership: &Membersh
     markers.filter(|id| !membership.removed.contains(id)).flat_map(mark).collect()
 }
 
-fn mark(id: MemberId) -> [Change; 2] {
+/// The changes that leave `id` among the removed members.
+pub(crate) fn mark(id: MemberId) -> [Change; 2] {
     let (name, peer_urls, client_urls) = (String::new(), Vec::new(), Vec::new());
     [Change::Add(Member { id, name, peer_urls, client_urls, is_learner: true }), Change::Remove(id)]
+}
+
+/// The markers of the forced starts below level 3.
+pub(crate) fn below_level_three(membership: &Membership) -> impl Iterator<Item = MemberId> {
+    membership.removed.range(MemberId(FIRST)..=MemberId(FIRST | RANDOM_BITS)).copied()
 }
 
 /// The ID of the history with this key and the markers in this membership.
 pub(crate) fn history_id(key: &PeerKey, membership: &Membership) -> HistoryId {
     let root = HistoryId::of_key(key);
-    let markers = membership.removed.range(MemberId(FIRST)..=MemberId(FIRST | RANDOM_BITS));
-    let sum = markers.map(|id| id.0).reduce(u64::wrapping_add);
+    let sum = below_level_three(membership).map(|id| id.0).reduce(u64::wrapping_add);
     sum.map_or(root, |sum| HistoryId::of_forced(key, root, sum))
 }

@@ -4,6 +4,7 @@
 //! *stamp* is the timestamp that the leader puts in a command. A *checkpoint* is a Raft snapshot on disk.
 
 mod application;
+mod descent;
 pub(super) mod difference;
 mod judgement;
 mod metadata;

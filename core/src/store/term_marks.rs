@@ -8,6 +8,7 @@
 use alloc::collections::VecDeque;
 
 use crate::codec::{DecodeError, Reader, Write};
+use crate::identity::MemberId;
 use crate::raft::{Entry, Index, Term};
 
 /// The number of terms that are remembered. A term without commands has no mark.
@@ -51,6 +52,13 @@ impl TermMarks {
         let covers =
             |it: &Mark| (it.term, it.checksum) == (end.term, end.checksum) && it.last >= end.last;
         (!is_forgotten).then(|| self.0.iter().any(covers))
+    }
+
+    /// An ID for each term whose last command comes after `index`. Two logs have the same ID only if they
+    /// began that term with the same command.
+    pub(super) fn ids_after(&self, index: Index) -> impl Iterator<Item = MemberId> {
+        let marks = self.0.iter().filter(move |it| it.last > index);
+        marks.map(|it| MemberId(it.term.0 << 32 | u64::from(it.checksum)))
     }
 
     pub(super) fn write(&self, out: &mut impl Write) {

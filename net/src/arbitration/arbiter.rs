@@ -1,12 +1,7 @@
-//! Decides whether this member may serve clients when it meets another history of its cluster (a split
-//! brain).
-//!
-//! A *history* is one line of committed entries, from a bootstrap, a restore or a `--force-new-cluster`
-//! onwards. Members describe theirs in *announcements*. A member *pauses* while it hears a history that takes
-//! precedence. Its history *yields* (stops serving until an operator acts) after a *verdict*: an operator's
-//! decision, or a proof that the other history was forced from it. Verdicts are stored in the `Record`.
+//! Decides whether this member may serve clients: it collects announcements, applies module `decision` to
+//! each, and stores the verdicts. The [parent module](super) defines these terms.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use quorra_core::history::{Conflict, HistoryId};
 use quorra_core::identity::MemberId;
@@ -207,12 +202,14 @@ impl Arbiter {
             Listed::new(it.id, &it.peer_urls, !it.client_urls.is_empty(), links.is_running(it.id))
         });
         let heard = self.sightings.values().flat_map(|it| it.encounter.announcement.ids());
-        let heard = BTreeSet::from_iter(heard);
-        let removed =
-            membership.removed.intersection(&heard).chain(membership.removed.difference(&heard));
         let evidence = Evidence {
             members: members.collect(),
-            removed: removed.take(MEMBERS_MAX).copied().collect(),
+            removed: replica
+                .state()
+                .removed_and_markers(&heard.collect())
+                .take(MEMBERS_MAX)
+                .collect(),
+            markers: replica.state().descent_markers(),
             writes: replica.key_writes(),
             holds_keys: replica.holds_keys(),
             successors: Vec::new(),

@@ -1,13 +1,8 @@
 //! What a member does when it hears another history: a pure function of the two announcements.
-//! `docs/clustering.md` has the table.
-//!
-//! A *history* is one line of committed entries, from a bootstrap, a restore or a `--force-new-cluster`
-//! onwards. In the last case it is *forced from* the history whose data it started with. An *announcement* is
-//! a member's description of its history. A *pause* in serving clients ends with its cause, whereas a *stop*
-//! lasts until an operator acts.
+//! The [parent module](super) defines the terms, and `docs/clustering.md` has the table.
 
 use quorra_core::history::Foundation;
-use quorra_core::identity::ClusterId;
+use quorra_core::identity::{ClusterId, MemberId};
 
 use super::Route;
 use super::profile::{Announcement, Listed, Service};
@@ -64,16 +59,16 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
 
 /// Whether `child` was forced from `parent`, once or repeatedly. Only a forced start keeps the cluster key.
 ///
-/// A forced `parent` is recognized by its marker among the removed members. Versions before 0.5.0 left none.
-/// Then the recorded parent counts, or knowing two members: a forced history adds all but its first itself.
+/// If `parent` is forced too, `child` must have inherited something that `parent` has generated: its ID, its
+/// markers, or a member. Of any two members, a forced history has added at least one itself.
 fn was_forced_from(child: &Announcement, parent: &Announcement) -> bool {
-    let (later, earlier) = (&child.profile, &parent.profile);
-    let is_known =
-        |it: &&Listed| child.listed(it.id).is_some() || child.evidence.removed.contains(&it.id);
+    let (later, earlier, markers) = (&child.profile, &parent.profile, &parent.evidence.markers);
+    let has = |id: &MemberId| child.listed(*id).is_some() || child.evidence.removed.contains(id);
     let is_descendant = !earlier.is_forced()
-        || child.evidence.removed.contains(&earlier.id.marker())
         || later.parent == Some(earlier.id)
-        || parent.evidence.members.iter().filter(is_known).count() >= 2;
+        || has(&earlier.id.marker())
+        || !markers.is_empty() && markers.iter().all(has)
+        || parent.evidence.members.iter().filter(|it| has(&it.id)).count() >= 2;
     later.root() == earlier.root() && later.is_forced() && is_descendant
 }
 

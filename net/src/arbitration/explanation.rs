@@ -1,7 +1,4 @@
-//! Explains a conflict between two histories to the operator, in the log and in `doctor`.
-//!
-//! A *history* is one line of committed entries, from a bootstrap, a restore or a `--force-new-cluster`
-//! onwards.
+//! Explains a conflict between two [histories](super) to the operator, in the log and in `doctor`.
 
 use super::Record;
 use super::decision::Cause;

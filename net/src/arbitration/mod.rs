@@ -1,7 +1,8 @@
 //! Resolves a split brain: when two [histories](quorra_core::history) meet, only one should accept writes.
 //!
 //! A *history* is one line of committed entries, from a bootstrap, a restore or a `--force-new-cluster`
-//! onwards.
+//! onwards. In the last case it is *forced from* the history whose data it started with. Its *root* is the
+//! history that generated its cluster key, which a forced start keeps.
 //!
 //! Each peer handshake carries an *announcement* from each side, which describes its history. A member that
 //! hears another history serves on, pauses or stops (module `decision`).

@@ -1,8 +1,4 @@
-//! What the arbiter, which resolves a split brain, needs from the peer protocol.
-//!
-//! A *history* is one line of committed entries, from a bootstrap, a restore or a `--force-new-cluster`
-//! onwards. Members describe theirs in *announcements*. Its *root* is the history that generated its cluster
-//! key.
+//! What the arbiter needs from the peer protocol. The [parent module](super) defines the terms.
 
 use quorra_core::history::HistoryId;
 use quorra_core::identity::MemberId;

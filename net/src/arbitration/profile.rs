@@ -1,7 +1,4 @@
-//! What a member reports about its history.
-//!
-//! A *history* is one line of committed entries, from a bootstrap, a restore or a `--force-new-cluster`
-//! onwards. In the last case it is called *forced*.
+//! What a member reports about its history. The [parent module](super) defines the terms.
 //!
 //! Version 0.4.0 reads a [`Profile`] from the network and from the disk, so its fields are fixed. Newer
 //! facts are in the [`Evidence`].
@@ -175,9 +172,11 @@ impl Listed {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Evidence {
     pub(super) members: Vec<Listed>,
-    /// The removed members. Those that the sender has heard of in another history come first, so that they
-    /// survive truncation.
+    /// The removed members, and the inherited markers. Those that the sender has heard of in another history
+    /// come first, so that they survive truncation.
     pub(crate) removed: Vec<MemberId>,
+    /// See [`State::descent_markers`](quorra_core::store::State::descent_markers).
+    pub(super) markers: Vec<MemberId>,
     /// The number of v2 and v3 key writes.
     pub(super) writes: u64,
     pub(super) holds_keys: bool,
@@ -217,6 +216,7 @@ impl Announcement {
         self.evidence.members.truncate(MEMBERS_MAX);
         self.evidence.members.iter_mut().for_each(|it| it.addresses.truncate(URLS_MAX));
         self.evidence.removed.truncate(MEMBERS_MAX);
+        self.evidence.markers.truncate(MEMBERS_MAX);
         self.evidence.successors.truncate(DISPUTES_MAX);
         self.disputes.iter_mut().for_each(|it| it.rival.sanitize());
         self.profile.sanitize();
@@ -234,7 +234,8 @@ impl Announcement {
 
     /// The IDs that the sender looks for among the removed members of another history.
     pub(super) fn ids(&self) -> impl Iterator<Item = MemberId> {
-        self.evidence.members.iter().map(|it| it.id).chain([self.profile.id.marker()])
+        let markers = self.evidence.markers.iter().copied().chain([self.profile.id.marker()]);
+        self.evidence.members.iter().map(|it| it.id).chain(markers)
     }
 
     pub(super) fn listed(&self, id: MemberId) -> Option<&Listed> {

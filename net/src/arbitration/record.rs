@@ -1,8 +1,4 @@
-//! What a member stores about its history, and about the others that it has met.
-//!
-//! A *history* is one line of committed entries, from a bootstrap, a restore or a `--force-new-cluster`
-//! onwards. In the last case it is *forced from* the history whose data it started with. A history that has
-//! lost a conflict has *yielded*: its members serve no clients.
+//! What a member stores about its [history](super), and about the others that it has met.
 //!
 //! The file is one line of JSON, and a line with its CRC-32C. It is local to the member, so it does not
 //! depend on the cluster's format level.

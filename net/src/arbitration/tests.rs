@@ -66,6 +66,19 @@ fn only_an_ancestor_stops_and_only_for_a_response_at_a_listed_address() {
 }
 
 #[test]
+fn a_forced_history_stops_only_for_a_side_with_all_its_markers() {
+    let mut ancestor = forced(side("key", &[4, 6, 7], &[6, 7], 50), 1, &[1, 2, 3, 5]);
+    ancestor.evidence.markers = vec![MemberId(100), MemberId(101)];
+    let own_marker = HistoryId(1).marker().0;
+    for (markers, expected) in
+        [(&[100, 101][..], Stop), (&[own_marker], Stop), (&[100, 102], Serve), (&[], Serve)]
+    {
+        let other = forced(side("key", &[4], &[4], 5), 2, &[&[1, 2, 3, 5], markers].concat());
+        assert_eq!(meet(&ancestor, &other), [expected, Serve], "{markers:?}");
+    }
+}
+
+#[test]
 fn of_two_sides_with_one_cluster_id_one_pauses() {
     let rows = [
         (side("a", &[1, 2, 3], &[2, 3], 5), side("b", &[1], &[1], 900), Cause::Quorum),

@@ -95,7 +95,11 @@ fn fork(state: &State, last: Index, seed: u64) -> Vec<Body> {
     let Some((key, parent)) = state.cluster_key().zip(state.history()) else { return Vec::new() };
     let ancestors = fork_marker::of_ancestors(key, parent, state.membership());
     let beginning: Vec<Body> = match state.level() >= Level::Three {
-        true => [Body::Fork { id: HistoryId::of_forced(key, parent.id, seed), last }].into(),
+        true => {
+            let id = HistoryId::of_forced(key, parent.id, seed);
+            let marker = fork_marker::mark(id.marker()).map(Body::Membership);
+            [Body::Fork { id, last }].into_iter().chain(marker).collect()
+        }
         false => fork_marker::changes(key, parent.id, seed).map(Body::Membership).into(),
     };
     ancestors.into_iter().map(Body::Membership).chain(beginning).collect()

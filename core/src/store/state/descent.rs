@@ -1,0 +1,137 @@
+//! Proves that one [history](crate::history) descends from another that began with `--force-new-cluster`.
+//!
+//! The cluster key cannot show that, because a history that was forced beside the other has the same key. The
+//! proof is that the descendant has inherited a *marker*: an ID that the ancestor has generated.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use super::State;
+use crate::identity::MemberId;
+use crate::raft::Index;
+use crate::store::fork_marker;
+
+/// All markers of a proof must fit in a peer handshake.
+const MARKERS_MAX: usize = 32;
+
+impl State {
+    /// Markers that, all together, only this forced history and its descendants have. They also exist if a
+    /// version before 0.5.0 has forced it, and so has not stored [`crate::history::HistoryId::marker`].
+    ///
+    /// Empty if there are none, as for a history that was forced at format level 3 and has stayed there.
+    #[must_use]
+    pub fn descent_markers(&self) -> Vec<MemberId> {
+        if let Some(lineage) = self.metadata.lineage.filter(|it| it.forced.is_some()) {
+            // Skip the term of the forced start, which two copies of one directory begin with the same
+            // command. A command of any later term carries the time and the process that proposed it.
+            return Vec::from_iter(self.term_marks().ids_after(lineage.parent.index).nth(1));
+        }
+        let markers = fork_marker::below_level_three(self.membership());
+        let markers = Vec::from_iter(markers.take(MARKERS_MAX + 1));
+        if markers.len() > MARKERS_MAX { Vec::new() } else { markers }
+    }
+
+    /// The IDs of all removed members and markers, with those in `wanted` first. The marker of a term is only
+    /// included if it is wanted.
+    pub fn removed_and_markers<'a>(
+        &'a self,
+        wanted: &'a BTreeSet<MemberId>,
+    ) -> impl Iterator<Item = MemberId> {
+        let removed = &self.membership().removed;
+        let terms = self.term_marks().ids_after(Index(0)).filter(|it| wanted.contains(it));
+        terms.chain(removed.intersection(wanted).chain(removed.difference(wanted)).copied())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::string::ToString;
+    use alloc::{format, vec};
+
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::format::Level;
+    use crate::history::HistoryId;
+    use crate::identity::Incarnation;
+    use crate::peer_key::PeerKey;
+    use crate::raft::{Entry, Term};
+    use crate::store::command::{self, Body, Command, Identity};
+    use crate::store::membership::{Change, Member};
+    use crate::time::WallTime;
+
+    /// The state after version 0.4.0 has forced a cluster once for each seed. Equal seeds give equal logs.
+    fn forced_by_old_version(level: Level, seeds: &[u64]) -> State {
+        let (mut state, mut last) = (State::new(100), Index(0));
+        let mut apply = |state: &mut State, term, process, body| {
+            let identity =
+                Identity { member: MemberId(1), incarnation: Incarnation(process), counter: 1 };
+            let kind = command::entry_kind(&body);
+            let payload =
+                Command { identity, stamp: WallTime(0), user: Bytes::new(), body }.encode();
+            last = last.next();
+            state.apply(&Entry::new(Term(term), last, kind, payload)).expect("it was just encoded");
+            last
+        };
+        let add = |id: u64| {
+            let (name, peer_urls) = (id.to_string(), vec![format!("http://{id}")]);
+            let (id, client_urls) = (MemberId(id), Vec::new());
+            Body::Membership(Change::Add(Member {
+                id,
+                name,
+                peer_urls,
+                client_urls,
+                is_learner: false,
+            }))
+        };
+        let key = PeerKey::of_text(b"key");
+        for body in [add(1), Body::ClusterKey(key.clone()), Body::FormatLevel(level)] {
+            apply(&mut state, 1, 1, body);
+        }
+        for (term, seed) in (1..).step_by(2).zip(seeds) {
+            let last = apply(&mut state, term, 0, add(term + 1));
+            apply(&mut state, term + 1, 0, Body::Membership(Change::Remove(MemberId(term + 1))));
+            let parent = state.history().expect("there is a cluster key").id;
+            let beginning: Vec<Body> = match level >= Level::Three {
+                true => vec![Body::Fork { id: HistoryId::of_forced(&key, parent, *seed), last }],
+                false => fork_marker::changes(&key, parent, *seed).map(Body::Membership).into(),
+            };
+            beginning.into_iter().for_each(|body| _ = apply(&mut state, term + 1, 0, body));
+            apply(&mut state, term + 2, *seed, Body::V2Sync);
+        }
+        state
+    }
+
+    fn proves_descent(level: Level, child: &[u64], ancestor: &[u64]) -> bool {
+        let wanted = BTreeSet::from_iter(forced_by_old_version(level, ancestor).descent_markers());
+        let child = forced_by_old_version(level, child);
+        !wanted.is_empty() && wanted.is_subset(&child.removed_and_markers(&wanted).collect())
+    }
+
+    #[test]
+    fn only_descendants_have_the_markers_of_a_history_that_an_old_version_has_forced() {
+        let rows: [(&[u64], &[u64], bool); 7] = [
+            (&[7, 8], &[7], true),
+            (&[7, 8, 9, 10], &[7], true),
+            (&[7, 8, 9, 10], &[7, 8], true),
+            (&[7], &[7, 8], false),
+            (&[8], &[7], false),
+            (&[8, 9, 10], &[7], false),
+            (&[7, 9, 10], &[7, 8], false),
+        ];
+        for level in [Level::Two, Level::Four] {
+            for (child, ancestor, expected) in rows {
+                let case = format!("{child:?} from {ancestor:?} at {level:?}");
+                assert_eq!(proves_descent(level, child, ancestor), expected, "{case}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_proof_is_never_truncated() {
+        let markers = |starts| {
+            forced_by_old_version(Level::Two, &Vec::from_iter(0..starts)).descent_markers().len()
+        };
+        assert_eq!((markers(32), markers(33)), (32, 0));
+    }
+}
