@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use quorra_core::history::{Conflict, HistoryId};
+use quorra_core::history::HistoryId;
 use quorra_core::identity::MemberId;
 use quorra_core::replica::Replica;
 use quorra_core::time::{Duration, Instant};
@@ -146,7 +146,7 @@ impl Arbiter {
         });
         while let Some(mut encounter) = links.next_encounter() {
             encounter.announcement.sanitize();
-            self.confirm_restore(now, &encounter, replica, links);
+            links.review_restore(now, &encounter, replica, now.since(self.started));
             self.remember(now, encounter);
         }
         let mut ours = self.describe(now, replica, links);
@@ -215,35 +215,6 @@ impl Arbiter {
             successors: Vec::new(),
         };
         Announcement { sent: 0, profile, disputes: Vec::new(), evidence }
-    }
-
-    /// Decides whether this member, restored from a snapshot, may join the announced history.
-    ///
-    /// That history must have had a quorum since this member started, which a leftover host that was not
-    /// restored cannot have. If this member has already run in that history, the restore is newer than the
-    /// history, which is then rejected.
-    fn confirm_restore(
-        &self,
-        now: Instant,
-        it: &Encounter,
-        replica: &Replica,
-        links: &mut impl PeerLinks,
-    ) {
-        let theirs = &it.announcement.profile;
-        if theirs.cluster != replica.membership().cluster
-            || replica.standing().conflict(&theirs.standing) != Some(Conflict::Unconfirmed)
-        {
-            return;
-        }
-        let is_running = theirs.service == Service::Serving
-            && it.announcement.quorum_silence().is_some_and(|ago| ago < now.since(self.started));
-        // Without the cluster key, a member must trust callers that present its cluster ID.
-        let is_believed = it.is_trusted || !(links.has_key() || links.has_confirmed());
-        match it.announcement.listed(replica.id()).is_some_and(|own| own.has_started) {
-            true if it.is_trusted => links.reject_history(now, theirs.root()),
-            false if is_running && is_believed => links.confirm_history(now, theirs.root()),
-            _ => {}
-        }
     }
 
     /// Takes over the verdicts of peers and of the operator, and decides about each other history.

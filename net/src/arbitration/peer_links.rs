@@ -1,8 +1,8 @@
 //! What the arbiter needs from the peer protocol. The [parent module](super) defines the terms.
 
-use quorra_core::history::HistoryId;
 use quorra_core::identity::MemberId;
-use quorra_core::time::Instant;
+use quorra_core::replica::Replica;
+use quorra_core::time::{Duration, Instant};
 
 use super::{Announcement, Encounter};
 
@@ -22,13 +22,6 @@ pub(crate) trait PeerLinks {
     fn is_running(&self, id: MemberId) -> bool;
     /// Whether the operator has given a peer secret.
     fn has_secret(&self) -> bool;
-    /// Whether this member has the cluster key, and so can authenticate peers.
-    fn has_key(&self) -> bool;
-    /// Whether this restored member has accepted a history, and is about to catch up with it.
-    fn has_confirmed(&self) -> bool;
-    /// Lets a restored member accept the history with this root, if that began with the same state.
-    fn confirm_history(&mut self, now: Instant, root: HistoryId);
-    /// Refuses the history with this root, in which this member ran before it was restored. Accepting it
-    /// would undo the restore, and bring back a voter that has forgotten its log.
-    fn reject_history(&mut self, now: Instant, root: HistoryId);
+    /// Lets a restored member, which has run for `uptime`, accept or reject the announced history.
+    fn review_restore(&mut self, now: Instant, it: &Encounter, replica: &Replica, uptime: Duration);
 }

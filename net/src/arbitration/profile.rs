@@ -151,12 +151,12 @@ impl Profile {
 
 /// An entry of the sender's member list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Listed {
+pub(crate) struct Listed {
     pub(super) id: MemberId,
     /// Checksums of its peer URLs, which can be too long for a handshake.
     pub(super) addresses: Vec<u32>,
     /// It has published itself in this history.
-    pub(super) has_started: bool,
+    pub(crate) has_started: bool,
     /// It is the sender, or connected to it.
     pub(super) is_running: bool,
 }
@@ -222,10 +222,11 @@ impl Announcement {
         self.profile.sanitize();
     }
 
-    /// How long ago the sender had heard a quorum of its voters, if one is connected.
-    pub(super) fn quorum_silence(&self) -> Option<Duration> {
-        let ago = self.sent.saturating_sub(self.profile.quorum?.heard);
-        Some(Duration::from_nanos(u64::try_from(ago).unwrap_or(0)))
+    /// Whether the sender serves, and had heard a quorum of its voters less than `time` ago.
+    pub(crate) fn has_served_within(&self, time: Duration) -> bool {
+        let ago = |it: Quorum| u64::try_from(self.sent.saturating_sub(it.heard)).unwrap_or(0);
+        self.profile.service == Service::Serving
+            && self.profile.quorum.is_some_and(|it| Duration::from_nanos(ago(it)) < time)
     }
 
     pub(super) fn verdict(&self, rival: HistoryId) -> Option<Verdict> {
@@ -238,7 +239,7 @@ impl Announcement {
         self.evidence.members.iter().map(|it| it.id).chain(markers)
     }
 
-    pub(super) fn listed(&self, id: MemberId) -> Option<&Listed> {
+    pub(crate) fn listed(&self, id: MemberId) -> Option<&Listed> {
         self.evidence.members.iter().find(|it| it.id == id)
     }
 }

@@ -3,8 +3,6 @@
 //! The file is one line of JSON, and a line with its CRC-32C. It is local to the member, so it does not
 //! depend on the cluster's format level.
 
-use std::fmt;
-
 use quorra_core::history::HistoryId;
 use quorra_core::replica::Replica;
 use serde::{Deserialize, Serialize};
@@ -79,17 +77,10 @@ pub struct Record {
 }
 
 /// A stored [`Record`] cannot be read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("its checksum or its content is invalid")]
 #[non_exhaustive]
 pub struct CorruptRecord;
-
-impl fmt::Display for CorruptRecord {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("its checksum or its content is invalid")
-    }
-}
-
-impl std::error::Error for CorruptRecord {}
 
 impl Record {
     /// The text of the file.

@@ -1,9 +1,9 @@
 //! Gives the arbiter, which resolves split brains, access to the peer connections. Each method calls the
 //! inherent one of the same name.
 
-use quorra_core::history::HistoryId;
 use quorra_core::identity::MemberId;
-use quorra_core::time::Instant;
+use quorra_core::replica::Replica;
+use quorra_core::time::{Duration, Instant};
 
 use super::Links;
 use crate::arbitration::{Announcement, Encounter, PeerLinks};
@@ -37,19 +37,13 @@ impl PeerLinks for Links {
         Self::has_secret(self)
     }
 
-    fn has_key(&self) -> bool {
-        Self::has_key(self)
-    }
-
-    fn has_confirmed(&self) -> bool {
-        Self::has_confirmed(self)
-    }
-
-    fn confirm_history(&mut self, now: Instant, root: HistoryId) {
-        Self::confirm_history(self, now, root);
-    }
-
-    fn reject_history(&mut self, now: Instant, root: HistoryId) {
-        Self::reject_history(self, now, root);
+    fn review_restore(
+        &mut self,
+        now: Instant,
+        it: &Encounter,
+        replica: &Replica,
+        uptime: Duration,
+    ) {
+        Self::review_restore(self, now, it, replica, uptime);
     }
 }

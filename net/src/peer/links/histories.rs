@@ -20,11 +20,13 @@ use quorra_core::format::Level;
 use quorra_core::history::{Conflict, Foundation, HistoryId, Stage, Standing};
 use quorra_core::identity::MemberId;
 use quorra_core::raft::Position;
-use quorra_core::time::Instant;
+use quorra_core::replica::Replica;
+use quorra_core::time::{Duration, Instant};
 
 use super::attempt::Attempt;
 use super::channel::Role;
 use super::{Links, Order};
+use crate::arbitration::Encounter;
 use crate::machine::ConnectionId;
 use crate::peer::handshake::Rejection;
 
@@ -210,8 +212,36 @@ impl Links {
         }
     }
 
+    /// Decides whether this member, if it was restored from a snapshot, may join the announced history.
+    ///
+    /// That history must have had a quorum during this member's `uptime`, which a leftover host that was not
+    /// restored cannot have. If this member has already run in that history, the restore is newer than the
+    /// history, which is then rejected.
+    pub(crate) fn review_restore(
+        &mut self,
+        now: Instant,
+        it: &Encounter,
+        replica: &Replica,
+        uptime: Duration,
+    ) {
+        let theirs = &it.announcement.profile;
+        if theirs.cluster != replica.membership().cluster
+            || replica.standing().conflict(&theirs.standing) != Some(Conflict::Unconfirmed)
+        {
+            return;
+        }
+        let is_running = it.announcement.has_served_within(uptime);
+        // Without the cluster key, a member must trust callers that present its cluster ID.
+        let is_believed = it.is_trusted || !(self.has_key() || self.has_confirmed());
+        match it.announcement.listed(replica.id()).is_some_and(|own| own.has_started) {
+            true if it.is_trusted => self.reject_history(now, theirs.root()),
+            false if is_running && is_believed => self.confirm_history(now, theirs.root()),
+            _ => {}
+        }
+    }
+
     /// Whether this restored member has accepted a history, and is about to catch up with it.
-    pub(crate) fn has_confirmed(&self) -> bool {
+    pub(super) fn has_confirmed(&self) -> bool {
         let has_one = matches!(self.standing.stage, Stage::Initial { confirmed: Some(_), .. });
         has_one && self.standing.is_restored()
     }
@@ -223,7 +253,7 @@ impl Links {
 
     /// Bars the history with this root, in which this member ran before it was restored. Accepting it would
     /// undo the restore, and bring back a voter that has forgotten its log.
-    pub(crate) fn reject_history(&mut self, now: Instant, root: HistoryId) {
+    fn reject_history(&mut self, now: Instant, root: HistoryId) {
         self.earlier_history = Some(root);
         let Stage::Initial { confirmed, .. } = &mut self.standing.stage else { return };
         if confirmed.take_if(|it| *it == root).is_some() {
