@@ -10,6 +10,7 @@ use quorra_core::time::{Duration, Instant};
 
 use super::decision::{Cause, Decision, decide};
 use super::profile::{Announcement, Evidence, Listed, MEMBERS_MAX, Profile, Quorum, Service};
+use super::record::{Dispute, Successor};
 use super::{
     DISPUTES_MAX, Encounter, Explanation, Outcome, PeerLinks, Record, RecordStore, Route, Settings,
 };
@@ -61,7 +62,7 @@ pub(crate) struct Arbiter {
     /// displace one from an address that this member has dialed.
     sightings: BTreeMap<(HistoryId, MemberId, Route, bool), Sighting>,
     /// This member, as of the last review.
-    own: Option<Profile>,
+    own: Option<Announcement>,
     has_serving_peer: bool,
     started: Instant,
     listens_until: Option<Instant>,
@@ -153,7 +154,11 @@ impl Arbiter {
         let has_history = ours.profile.standing.is_final();
         if has_history {
             self.record.describe(ours.profile.id);
+            self.record.drop_outdated(&ours);
         }
+        // Forget the responses from addresses that have just left the member list.
+        let dialed = |it: &Sighting| self.own.as_ref()?.dialed(it.encounter.route);
+        self.sightings.retain(|_, it| dialed(it).is_none_or(|member| ours.lists(member)));
         let believes_callers =
             ours.evidence.members.len() == 1 && !ours.profile.is_forced() && !links.has_secret();
         self.review(now, &ours, believes_callers);
@@ -178,7 +183,7 @@ impl Arbiter {
                 links.announce(now);
             }
         }
-        self.own = Some(ours.profile);
+        self.own = Some(ours);
     }
 
     fn remember(&mut self, now: Instant, encounter: Encounter) {
@@ -236,7 +241,7 @@ impl Arbiter {
                 if is_trusted && !matches!(route, Route::Call(_)) {
                     self.has_serving_peer |=
                         route == Route::Link && theirs.profile.service == Service::Serving;
-                    adopt_verdicts(record, theirs);
+                    adopt_verdicts(record, ours, theirs);
                 }
                 continue;
             }
@@ -252,7 +257,10 @@ impl Arbiter {
                 (Some(verdict), _) if verdict.winner != own.id => {
                     sighting.pauses = Some(Cause::Overruled);
                 }
-                (_, Decision::Stop) if is_trusted => record.add_successor(rival),
+                (_, Decision::Stop(found_at)) if is_trusted => {
+                    let proof = Successor { id: rival.id, found_at, applied: own.standing.applied };
+                    record.add_successor(rival, proof);
+                }
                 (_, Decision::Pause(cause)) => sighting.pauses = Some(cause),
                 _ => {}
             }
@@ -284,7 +292,7 @@ impl Arbiter {
 
     /// One explanation for each other history that the operator must know of, the most urgent first.
     pub(crate) fn explanations(&self, now: Instant) -> Vec<(HistoryId, Explanation)> {
-        let Some(own) = &self.own else { return Vec::new() };
+        let Some(Announcement { profile: own, .. }) = &self.own else { return Vec::new() };
         let is_other = |it: &&Sighting| {
             it.profile().id != own.id && (own.standing.is_final() || it.pauses.is_some())
         };
@@ -316,12 +324,13 @@ impl Arbiter {
 }
 
 /// Adopts a peer's proven verdicts and operator decisions, but not the heuristic verdicts of version 0.4.0.
-fn adopt_verdicts(record: &mut Record, peer: &Announcement) {
-    for dispute in &peer.disputes {
-        if dispute.verdict.is_operators() {
-            record.add(&dispute.rival, dispute.verdict);
-        } else if peer.evidence.successors.contains(&dispute.rival.id) {
-            record.add_successor(&dispute.rival);
+fn adopt_verdicts(record: &mut Record, ours: &Announcement, peer: &Announcement) {
+    for Dispute { rival, verdict } in &peer.disputes {
+        let proof = peer.evidence.successors.iter().find(|it| it.id == rival.id);
+        if verdict.is_operators() {
+            record.add(rival, *verdict);
+        } else if let Some(proof) = proof.filter(|it| !it.is_outdated(ours)) {
+            record.add_successor(rival, proof.clone());
         }
     }
 }

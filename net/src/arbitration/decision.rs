@@ -7,10 +7,10 @@ use quorra_core::identity::{ClusterId, MemberId};
 use super::Route;
 use super::profile::{Announcement, Listed, Service};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Decision {
-    /// The other history was forced from this one.
-    Stop,
+    /// The other history was forced from this one, and responds at the address of this member.
+    Stop(Listed),
     Pause(Cause),
     Serve,
 }
@@ -35,10 +35,12 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
     let has_yielded_to_us = theirs.verdict(own.id).is_some_and(|it| it.winner == own.id);
     // Being forced from this history is not enough: an old copy of the data may just have got a member's
     // address. The other side must be that very member, or have removed one of the current members.
-    let has_replaced =
-        matches!(route, Route::Address(id) if id == other.member || has_removed_any(theirs, ours));
-    if is_successor && has_replaced && !has_yielded_to_us {
-        return Decision::Stop;
+    let is_replaced = |it: &&Listed| it.id == other.member || has_removed_any(theirs, ours);
+    if let Some(member) = ours.dialed(route).filter(is_replaced)
+        && is_successor
+        && !has_yielded_to_us
+    {
+        return Decision::Stop(member.clone());
     }
     let cause = if other.service == Service::Yielded {
         None
@@ -59,26 +61,23 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
 
 /// Whether `child` was forced from `parent`, once or repeatedly. Only a forced start keeps the cluster key.
 ///
-/// If `parent` is forced too, `child` must have inherited something that `parent` has generated: its ID, its
-/// markers, or a member. Of any two members, a forced history has added at least one itself.
+/// If `parent` is forced too, `child` must have inherited its ID or its markers.
 fn was_forced_from(child: &Announcement, parent: &Announcement) -> bool {
-    let (later, earlier, markers) = (&child.profile, &parent.profile, &parent.evidence.markers);
-    let has = |id: &MemberId| child.listed(*id).is_some() || child.evidence.removed.contains(id);
+    let (later, earlier) = (&child.profile, &parent.profile);
+    let has = |id: &&MemberId| child.listed(**id).is_some() || child.evidence.removed.contains(id);
+    let is_sibling = later.parent.is_some() && later.parent == earlier.parent;
+    let (markers, inconclusive) = &parent.evidence.markers;
     let is_descendant = !earlier.is_forced()
         || later.parent == Some(earlier.id)
-        || has(&earlier.id.marker())
-        || !markers.is_empty() && markers.iter().all(has)
-        || parent.evidence.members.iter().filter(|it| has(&it.id)).count() >= 2;
+        || child.evidence.removed.contains(&earlier.id.marker())
+        || !is_sibling && markers.iter().filter(has).count() > *inconclusive;
     later.root() == earlier.root() && later.is_forced() && is_descendant
 }
 
 /// Whether `one` lists a running member of `other`, or has removed one. They have the same cluster ID, and
 /// so had the same initial members.
 fn counts(one: &Announcement, other: &Announcement) -> bool {
-    let is_listed = |it: &Listed| {
-        one.listed(it.id)
-            .is_some_and(|own| own.addresses.iter().any(|at| it.addresses.contains(at)))
-    };
+    let is_listed = |it| one.lists(it);
     has_initial_members(other) || running(other).any(is_listed) || has_removed_running(one, other)
 }
 
@@ -103,9 +102,9 @@ fn outranks(one: &Announcement, other: &Announcement) -> bool {
 }
 
 fn awaits_initial_member(ours: &Announcement, theirs: &Announcement, route: Route) -> bool {
-    let Route::Address(id) = route else { return false };
     let is_unused = began_empty(ours) && !ours.profile.has_data && ours.evidence.writes == 0;
-    let is_awaited = has_initial_members(ours) && ours.listed(id).is_some_and(|it| !it.has_started);
+    let is_awaited =
+        has_initial_members(ours) && ours.dialed(route).is_some_and(|it| !it.has_started);
     is_unused && is_awaited && theirs.evidence.holds_keys
 }
 

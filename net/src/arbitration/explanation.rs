@@ -124,7 +124,6 @@ impl Explanation {
 /// Why this member pauses for `rival`, or without a `cause`, why it has yielded.
 fn reason(record: &Record, rival: &Profile, cause: Option<Cause>) -> &'static str {
     let is_overruled = record.verdict(rival.id).is_some_and(|it| it.is_operators());
-    let is_proved = record.successors.contains(&rival.id);
     match cause {
         Some(Cause::Quorum) => "The other history has a quorum, and counts this side as its own.",
         Some(Cause::FewerWrites) => "Both began empty, and this side has fewer writes.",
@@ -133,7 +132,7 @@ fn reason(record: &Record, rival: &Profile, cause: Option<Cause>) -> &'static st
         }
         Some(Cause::Overruled) => "The other side reports that an operator has decided that.",
         None if is_overruled => "An operator has decided that.",
-        None if is_proved => "The other history was forced from this one.",
+        None if record.is_proved(rival.id) => "The other history was forced from this one.",
         None => "Version 0.4.0 has guessed that. If this member's peers serve, overrule it.",
     }
 }

@@ -9,7 +9,8 @@ use quorra_core::replica::Replica;
 use quorra_core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-use super::record::{DISPUTES_MAX, Dispute, Verdict};
+use super::Route;
+use super::record::{DISPUTES_MAX, Dispute, Successor, Verdict};
 
 /// The limit on the members in an announcement, and separately on the removed members.
 pub(super) const MEMBERS_MAX: usize = 64;
@@ -176,12 +177,12 @@ pub(crate) struct Evidence {
     /// come first, so that they survive truncation.
     pub(crate) removed: Vec<MemberId>,
     /// See [`State::descent_markers`](quorra_core::store::State::descent_markers).
-    pub(super) markers: Vec<MemberId>,
+    pub(super) markers: (Vec<MemberId>, usize),
     /// The number of v2 and v3 key writes.
     pub(super) writes: u64,
     pub(super) holds_keys: bool,
     /// See [`Record::successors`](super::Record::successors).
-    pub(super) successors: Vec<HistoryId>,
+    pub(super) successors: Vec<Successor>,
 }
 
 impl Evidence {
@@ -214,10 +215,11 @@ impl Announcement {
     pub(super) fn sanitize(&mut self) {
         self.disputes.truncate(DISPUTES_MAX);
         self.evidence.members.truncate(MEMBERS_MAX);
-        self.evidence.members.iter_mut().for_each(|it| it.addresses.truncate(URLS_MAX));
         self.evidence.removed.truncate(MEMBERS_MAX);
-        self.evidence.markers.truncate(MEMBERS_MAX);
+        self.evidence.markers.0.truncate(MEMBERS_MAX);
         self.evidence.successors.truncate(DISPUTES_MAX);
+        let found = self.evidence.successors.iter_mut().map(|it| &mut it.found_at);
+        found.chain(&mut self.evidence.members).for_each(|it| it.addresses.truncate(URLS_MAX));
         self.disputes.iter_mut().for_each(|it| it.rival.sanitize());
         self.profile.sanitize();
     }
@@ -235,12 +237,23 @@ impl Announcement {
 
     /// The IDs that the sender looks for among the removed members of another history.
     pub(super) fn ids(&self) -> impl Iterator<Item = MemberId> {
-        let markers = self.evidence.markers.iter().copied().chain([self.profile.id.marker()]);
+        let markers = self.evidence.markers.0.iter().copied().chain([self.profile.id.marker()]);
         self.evidence.members.iter().map(|it| it.id).chain(markers)
     }
 
     pub(crate) fn listed(&self, id: MemberId) -> Option<&Listed> {
         self.evidence.members.iter().find(|it| it.id == id)
+    }
+
+    /// Whether the sender lists this member, at one of these addresses.
+    pub(super) fn lists(&self, member: &Listed) -> bool {
+        let is_shared = |at| member.addresses.contains(at);
+        self.listed(member.id).is_some_and(|it| it.addresses.iter().any(is_shared))
+    }
+
+    /// The listed member at whose address a response has arrived by `route`, if any.
+    pub(super) fn dialed(&self, route: Route) -> Option<&Listed> {
+        self.evidence.members.iter().find(|it| route == Route::Address(it.id))
     }
 }
 

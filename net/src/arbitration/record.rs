@@ -7,7 +7,7 @@ use quorra_core::history::HistoryId;
 use quorra_core::replica::Replica;
 use serde::{Deserialize, Serialize};
 
-use super::profile::Profile;
+use super::profile::{Announcement, Listed, Profile};
 
 /// How many other histories a member keeps track of.
 pub const DISPUTES_MAX: usize = 8;
@@ -54,6 +54,22 @@ impl Dispute {
     }
 }
 
+/// A history that was proved to have been forced from this one, and to respond at a member's address.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Successor {
+    pub(super) id: HistoryId,
+    pub(super) found_at: Listed,
+    /// The applied index of the member list that had this address.
+    pub(super) applied: u64,
+}
+
+impl Successor {
+    /// Whether a later member list lacks the address. The member that found it had then missed the change.
+    pub(super) fn is_outdated(&self, ours: &Announcement) -> bool {
+        ours.profile.standing.applied > self.applied && !ours.lists(&self.found_at)
+    }
+}
+
 /// The content of the file `member/history`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -62,8 +78,8 @@ pub struct Record {
     pub(super) history: Option<HistoryId>,
     /// The oldest first.
     pub(crate) disputes: Vec<Dispute>,
-    /// The rivals in `disputes` that were proved to have been forced from this history.
-    pub(super) successors: Vec<HistoryId>,
+    /// The proofs for the rivals in `disputes` that were forced from this history.
+    pub(super) successors: Vec<Successor>,
     /// The member has paused serving because it hears another history. That is not a verdict: the next start
     /// only listens for peers briefly before it serves, and accepts `--join-history`.
     pub(super) was_suspended: bool,
@@ -135,8 +151,7 @@ impl Record {
 
     /// Whether it has yielded, and only by guesses of version 0.4.0.
     pub(super) fn has_only_guessed(&self) -> bool {
-        let is_certain =
-            |it: &Dispute| it.verdict.is_operators() || self.successors.contains(&it.rival.id);
+        let is_certain = |it: &Dispute| it.verdict.is_operators() || self.is_proved(it.rival.id);
         self.has_yielded() && !self.disputes.iter().any(|it| it.is_lost() && is_certain(it))
     }
 
@@ -166,11 +181,23 @@ impl Record {
         }
     }
 
-    /// Keeps the proof that `rival` was forced from this history.
-    pub(super) fn add_successor(&mut self, rival: &Profile) {
+    pub(super) fn is_proved(&self, rival: HistoryId) -> bool {
+        self.successors.iter().any(|it| it.id == rival)
+    }
+
+    /// Keeps the proof that `rival` was forced from this history, unless there is one already.
+    pub(super) fn add_successor(&mut self, rival: &Profile, proof: Successor) {
         self.add(rival, Verdict { reason: Reason::Succeeded, winner: rival.id, is_related: true });
-        let is_proved = |id: &HistoryId| *id == rival.id || self.successors.contains(id);
-        self.successors = self.disputes.iter().map(|it| it.rival.id).filter(is_proved).collect();
+        self.successors.extend((!self.is_proved(rival.id)).then_some(proof));
+        self.successors.retain(|it| self.disputes.iter().any(|dispute| dispute.rival.id == it.id));
+    }
+
+    /// Forgets the outdated proofs, and the verdicts that rest on them.
+    pub(super) fn drop_outdated(&mut self, ours: &Announcement) {
+        for proof in self.successors.extract_if(.., |it| it.is_outdated(ours)) {
+            self.disputes
+                .retain(|it| it.rival.id != proof.id || it.verdict.reason != Reason::Succeeded);
+        }
     }
 
     /// Keeps the operator's decision for this history. `offered` is the verdict that the rival holds.

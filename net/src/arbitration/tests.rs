@@ -8,6 +8,7 @@ use super::decision::Cause::{self, FewerWrites, KeysOnInitialMember};
 use super::decision::Decision::{self, Pause, Serve, Stop};
 use super::decision::decide;
 use super::profile::{Announcement, Listed, Profile, Quorum, Service};
+use super::record::Successor;
 use super::{DISPUTES_MAX, Record, Route};
 
 /// The announcement of a history that member 1 bootstrapped empty, as sent by the first member in `running`.
@@ -32,13 +33,30 @@ fn side(key: &str, listed: &[u64], running: &[u64], writes: u64) -> Announcement
 fn forced(mut side: Announcement, id: u128, removed: &[u64]) -> Announcement {
     (side.profile.id, side.evidence.removed) =
         (HistoryId(id), removed.iter().copied().map(MemberId).collect());
+    side.evidence.markers = (side.evidence.members.iter().map(|it| it.id).collect(), 1);
     side
+}
+
+/// The proof that `rival` responds at the address of member 1, as of log index 9.
+fn found(rival: &Profile) -> Successor {
+    Successor {
+        id: rival.id,
+        found_at: side("key", &[1], &[1], 0).evidence.members.remove(0),
+        applied: 9,
+    }
+}
+
+/// The decision of `ours` to stop for a response at the address of member `id`.
+fn stop(ours: &Announcement, id: u64) -> Decision {
+    Stop(ours.listed(MemberId(id)).expect("it is listed").clone())
 }
 
 /// Each side's decision when it finds the other at an address from its member list.
 fn meet(one: &Announcement, other: &Announcement) -> [Decision; 2] {
-    [(one, other), (other, one)]
-        .map(|(ours, theirs)| decide(ours, theirs, Route::Address(theirs.profile.member)))
+    [(one, other), (other, one)].map(|(ours, theirs)| {
+        let dialed = ours.listed(theirs.profile.member).unwrap_or(&ours.evidence.members[0]);
+        decide(ours, theirs, Route::Address(dialed.id))
+    })
 }
 
 #[test]
@@ -47,34 +65,58 @@ fn only_an_ancestor_stops_and_only_for_a_response_at_a_listed_address() {
     let first = forced(side("key", &[1, 4, 5], &[4, 5], 50), 1, &[2, 3]);
     let second = forced(side("key", &[1], &[1], 5), 2, &[2, 3, 4, 5]);
     for (ancestor, successor) in [(&root, &first), (&root, &second), (&first, &second)] {
-        assert_eq!(meet(ancestor, successor), [Stop, Serve]);
+        assert_eq!(meet(ancestor, successor), [stop(ancestor, 1), Serve]);
+        assert_eq!(decide(ancestor, successor, Route::Address(MemberId(77))), Serve);
         assert_eq!(decide(ancestor, successor, Route::Call(MemberId(77))), Serve);
         assert_eq!(decide(successor, ancestor, Route::Call(successor.profile.member)), Serve);
     }
     let early_copy = forced(side("key", &[1], &[1], 5), 4, &[]);
     assert_eq!(decide(&root, &early_copy, Route::Address(MemberId(3))), Serve);
-    assert_eq!(decide(&root, &early_copy, Route::Address(MemberId(1))), Stop);
+    assert_eq!(decide(&root, &early_copy, Route::Address(MemberId(1))), stop(&root, 1));
     let sibling = forced(side("key", &[2], &[2], 5), 3, &[1, 3]);
     assert_eq!(meet(&first, &sibling), [Serve, Serve]);
     let child_of_sibling = forced(side("key", &[6], &[6], 5), 5, &[1, 2, 3]);
     assert_eq!(meet(&first, &child_of_sibling), [Serve, Serve]);
 
     let (mut overruled, mut record) = (second, Record::default());
-    record.add_successor(&root.profile);
+    record.add_successor(&root.profile, found(&root.profile));
     (overruled.disputes, overruled.profile.service) = (record.disputes, Service::Yielded);
     assert_eq!(meet(&root, &overruled), [Serve, Serve]);
 }
 
 #[test]
-fn a_forced_history_stops_only_for_a_side_with_all_its_markers() {
-    let mut ancestor = forced(side("key", &[4, 6, 7], &[6, 7], 50), 1, &[1, 2, 3, 5]);
-    ancestor.evidence.markers = vec![MemberId(100), MemberId(101)];
-    let own_marker = HistoryId(1).marker().0;
-    for (markers, expected) in
-        [(&[100, 101][..], Stop), (&[own_marker], Stop), (&[100, 102], Serve), (&[], Serve)]
-    {
-        let other = forced(side("key", &[4], &[4], 5), 2, &[&[1, 2, 3, 5], markers].concat());
-        assert_eq!(meet(&ancestor, &other), [expected, Serve], "{markers:?}");
+fn a_forced_history_stops_only_for_a_side_with_its_markers() {
+    let mut ancestor = forced(side("key", &[4, 6, 7], &[6, 7], 50), 1, &[1, 2]);
+    ancestor.evidence.markers = (vec![MemberId(100), MemberId(101)], 1);
+    ancestor.profile.parent = Some(ancestor.profile.root());
+    let other = |removed: &[u64]| forced(side("key", &[4], &[4], 5), 2, removed);
+    for markers in [&[100, 101][..], &[HistoryId(1).marker().0]] {
+        assert_eq!(meet(&ancestor, &other(markers)), [stop(&ancestor, 4), Serve], "{markers:?}");
+    }
+    let mut sibling = other(&[100, 101]);
+    sibling.profile.parent = ancestor.profile.parent;
+    for unproved in [other(&[100, 102]), other(&[1, 2, 6]), sibling] {
+        assert_eq!(meet(&ancestor, &unproved), [Serve, Serve], "{unproved:?}");
+    }
+}
+
+#[test]
+fn a_verdict_ends_when_a_later_member_list_lacks_its_address() {
+    let rival = side("winner", &[1], &[1], 0).profile;
+    let rows = [
+        ([1, 2], "1", 10, true),
+        ([2, 3], "2", 8, true),
+        ([2, 3], "2", 10, false),
+        ([1, 2], "moved", 10, false),
+    ];
+    for (listed, first_url, applied, remains) in rows {
+        let (mut ours, mut record) = (side("key", &listed, &[2], 0), Record::default());
+        ours.evidence.members[0] =
+            Listed::new(MemberId(listed[0]), &[first_url.into()], true, true);
+        ours.profile.standing.applied = applied;
+        record.add_successor(&rival, found(&rival));
+        record.drop_outdated(&ours);
+        assert_eq!(record.has_yielded(), remains, "{listed:?} at {first_url}, index {applied}");
     }
 }
 
@@ -135,7 +177,7 @@ fn an_announcement_is_made_safe_to_print() {
 fn a_record_keeps_its_defeat_at_the_limit_and_notices_damage() {
     let profile = |key: &str| side(key, &[1], &[1], 0).profile;
     let mut record = Record::default();
-    record.add_successor(&profile("winner"));
+    record.add_successor(&profile("winner"), found(&profile("winner")));
     (0..2 * DISPUTES_MAX)
         .for_each(|key| record.overrule(&profile("ours"), &profile(&key.to_string()), None));
     assert!(record.has_yielded_to(profile("winner").id) && record.disputes.len() == DISPUTES_MAX);
@@ -150,7 +192,8 @@ impl Record {
         let serving = Self { history: Some(history), ..Self::default() };
         let (paused, mut yielded) =
             (Self { was_suspended: true, ..serving.clone() }, serving.clone());
-        yielded.add_successor(&side("winner", &[1], &[1], 0).profile);
+        let winner = side("winner", &[1], &[1], 0).profile;
+        yielded.add_successor(&winner, found(&winner));
         [serving, paused, yielded]
     }
 }

@@ -63,7 +63,8 @@ impl OperatorWorld {
         for pair in (0..MACHINES).flat_map(|other| (0..other).map(move |one| [one, other])) {
             let promise = self.promise(pair);
             if promise == Promise::Nothing {
-                if let Some(meeting) = self.meetings.0.remove(&pair).filter(|it| it.lasts) {
+                let meeting = self.meetings.0.remove(&pair);
+                if let Some(meeting) = meeting.filter(|it| it.lasts && !self.is_unlisted(pair)) {
                     self.meetings.0.insert(pair, Meeting { current: 0, ..meeting });
                 }
                 continue;
@@ -100,6 +101,19 @@ impl OperatorWorld {
             )?;
         }
         Ok(())
+    }
+
+    /// Whether one machine's history was forced from the other's, whose member list lacks its address. A
+    /// verdict that rested on an earlier list has then ended.
+    fn is_unlisted(&self, [one, other]: [usize; 2]) -> bool {
+        [(one, other), (other, one)].into_iter().any(|(ancestor, forced)| {
+            let histories = self.services[forced].history.zip(self.services[ancestor].history);
+            histories.is_some_and(|(child, parent)| self.availability.descends(child, parent))
+                && self.fleet.machines[ancestor].replica().is_some_and(|it| {
+                    let mut members = it.membership().members.values();
+                    !members.any(|it| it.peer_urls.contains(&peer_url(forced)))
+                })
+        })
     }
 
     fn is_in_reach(&self, one: usize, other: usize) -> bool {

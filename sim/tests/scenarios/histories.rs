@@ -241,6 +241,65 @@ fn a_forced_history_yields_to_a_descendant_that_knows_only_one_of_its_members() 
     }
 }
 
+/// Of five members, m1 and m2 are stopped, and the others remove m2.
+fn removed_while_stopped() -> Scenario {
+    let mut s = Scenario::new(5);
+    s.knobs().strict_reconfig_check = false;
+    s.start_all();
+    (1..3).for_each(|at| s.kill(at));
+    // A member that replays this log keeps the old member list for a while.
+    (0..200).for_each(|_| _ = s.put(0, "key", &"x".repeat(10_000)));
+    s.retire(&[2]);
+    s.put(0, "key", "value");
+    s
+}
+
+fn force_removed_host(s: &mut Scenario) {
+    s.isolate(2);
+    s.set(2, Flag::ForceNewCluster(true));
+    s.restart(2);
+    s.put(2, "key", "forced");
+    s.heal();
+}
+
+#[test]
+fn a_member_that_missed_a_removal_stops_nobody_for_the_removed_host() {
+    for hears_peers in [true, false] {
+        let mut s = removed_while_stopped();
+        force_removed_host(&mut s);
+        [0, 3, 4].into_iter().filter(|_| !hears_peers).for_each(|at| s.cut(1, at));
+        s.restart(1);
+        s.wait(seconds(10));
+        s.heal();
+        s.wait(seconds(10));
+        // As with etcd, it may have exited when the forced host reported its removal.
+        if s.replica(1).is_none() {
+            s.restart(1);
+        }
+        [0, 1, 3, 4].into_iter().for_each(|at| s.expect(at, "key", "value"));
+    }
+}
+
+#[test]
+fn a_learner_that_replays_an_old_member_list_stops_nobody_for_a_removed_host() {
+    let mut s = removed_while_stopped();
+    s.restart(1);
+    s.expect(1, "key", "value");
+    s.add_learner(5);
+    [0, 1, 3, 4].into_iter().for_each(|at| s.set_round_trip(5, at, seconds(1) / 5));
+    s.restart(5);
+    s.until("m5 has started", |s| s.replica(5).is_some());
+    s.pause(5);
+    force_removed_host(&mut s);
+    s.resume(5);
+    s.wait(seconds(20));
+    [0, 1, 3, 4].into_iter().for_each(|at| s.expect(at, "key", "value"));
+    assert_eq!(
+        s.replica(5).map(|it| it.state().revision()),
+        s.replica(0).map(|it| it.state().revision())
+    );
+}
+
 #[test]
 fn the_quorum_with_the_data_serves_beside_a_wiped_member_that_has_run_for_long() {
     let mut s = Scenario::start(1);

@@ -11,24 +11,37 @@ use crate::identity::MemberId;
 use crate::raft::Index;
 use crate::store::fork_marker;
 
-/// All markers of a proof must fit in a peer handshake.
+/// The limit on the markers of forced starts or terms in a proof, which must fit in a peer handshake.
 const MARKERS_MAX: usize = 32;
 
 impl State {
-    /// Markers that, all together, only this forced history and its descendants have. They also exist if a
-    /// version before 0.5.0 has forced it, and so has not stored [`crate::history::HistoryId::marker`].
+    /// The markers of a forced history, and how many of them a history can have without descending from it.
     ///
-    /// Empty if there are none, as for a history that was forced at format level 3 and has stayed there.
+    /// They take the place of [`HistoryId::marker`](crate::history::HistoryId::marker), which versions before
+    /// 0.5.0 did not store. There are none if that one is stored.
     #[must_use]
-    pub fn descent_markers(&self) -> Vec<MemberId> {
-        if let Some(lineage) = self.metadata.lineage.filter(|it| it.forced.is_some()) {
-            // Skip the term of the forced start, which two copies of one directory begin with the same
-            // command. A command of any later term carries the time and the process that proposed it.
-            return Vec::from_iter(self.term_marks().ids_after(lineage.parent.index).nth(1));
+    pub fn descent_markers(&self) -> (Vec<MemberId>, usize) {
+        let membership = self.membership();
+        if self.history().is_none_or(|it| membership.removed.contains(&it.id.marker())) {
+            return (Vec::new(), 0);
         }
-        let markers = fork_marker::below_level_three(self.membership());
-        let markers = Vec::from_iter(markers.take(MARKERS_MAX + 1));
-        if markers.len() > MARKERS_MAX { Vec::new() } else { markers }
+        let fork = self.metadata.lineage.filter(|it| it.forced.is_some()).map(|it| it.parent.index);
+        // Below level 3, one of these markers is this history's own, and the others are its ancestors'.
+        let starts =
+            Vec::from_iter(fork_marker::below_level_three(membership).take(MARKERS_MAX + 1));
+        if let (None, count @ 1..=MARKERS_MAX) = (fork, starts.len()) {
+            return (starts, count - 1);
+        }
+        // Skip the term of the forced start, which two copies of one directory begin with the same command. A
+        // command of any later term carries the time and the process that proposed it.
+        let terms = fork.into_iter().flat_map(|index| self.term_marks().ids_after(index).skip(1));
+        let terms = Vec::from_iter(terms);
+        // A descendant lacks the newer terms, and may have forgotten the older ones.
+        let sample = terms.iter().step_by(terms.len().div_ceil(MARKERS_MAX / 2).max(1));
+        // This history has added all members but its first, so a proof takes two of them. One term is enough,
+        // so each is listed twice.
+        let markers = sample.flat_map(|id| [*id; 2]).chain(membership.members.keys().copied());
+        (markers.collect(), 1)
     }
 
     /// The IDs of all removed members and markers, with those in `wanted` first. The marker of a term is only
@@ -103,9 +116,12 @@ mod tests {
     }
 
     fn proves_descent(level: Level, child: &[u64], ancestor: &[u64]) -> bool {
-        let wanted = BTreeSet::from_iter(forced_by_old_version(level, ancestor).descent_markers());
-        let child = forced_by_old_version(level, child);
-        !wanted.is_empty() && wanted.is_subset(&child.removed_and_markers(&wanted).collect())
+        let (markers, inconclusive) = forced_by_old_version(level, ancestor).descent_markers();
+        let (child, wanted) =
+            (forced_by_old_version(level, child), markers.iter().copied().collect());
+        let members = child.membership().members.keys().copied();
+        let inherited = BTreeSet::from_iter(child.removed_and_markers(&wanted).chain(members));
+        markers.iter().filter(|it| inherited.contains(it)).count() > inconclusive
     }
 
     #[test]
@@ -128,10 +144,9 @@ mod tests {
     }
 
     #[test]
-    fn a_proof_is_never_truncated() {
-        let markers = |starts| {
-            forced_by_old_version(Level::Two, &Vec::from_iter(0..starts)).descent_markers().len()
-        };
-        assert_eq!((markers(32), markers(33)), (32, 0));
+    fn some_of_many_forced_starts_are_no_proof() {
+        let ancestor = Vec::from_iter(0..40);
+        let sibling = Vec::from_iter((0..39).chain([99]));
+        assert!(!proves_descent(Level::Two, &sibling, &ancestor));
     }
 }
