@@ -62,7 +62,7 @@ pub(crate) struct Arbiter {
     /// displace one from an address that this member has dialed.
     sightings: BTreeMap<(HistoryId, MemberId, Route, bool), Sighting>,
     /// This member, as of the last review.
-    own: Option<Announcement>,
+    own: Option<Profile>,
     has_serving_peer: bool,
     started: Instant,
     listens_until: Option<Instant>,
@@ -154,11 +154,7 @@ impl Arbiter {
         let has_history = ours.profile.standing.is_final();
         if has_history {
             self.record.describe(ours.profile.id);
-            self.record.drop_outdated(&ours);
         }
-        // Forget the responses from addresses that have just left the member list.
-        let dialed = |it: &Sighting| self.own.as_ref()?.dialed(it.encounter.route);
-        self.sightings.retain(|_, it| dialed(it).is_none_or(|member| ours.lists(member)));
         let believes_callers =
             ours.evidence.members.len() == 1 && !ours.profile.is_forced() && !links.has_secret();
         self.review(now, &ours, believes_callers);
@@ -183,7 +179,7 @@ impl Arbiter {
                 links.announce(now);
             }
         }
-        self.own = Some(ours);
+        self.own = Some(ours.profile);
     }
 
     fn remember(&mut self, now: Instant, encounter: Encounter) {
@@ -239,8 +235,10 @@ impl Arbiter {
                 // Adopt no verdicts from an incoming handshake. The caller may run on a copy of a member's
                 // data, with verdicts from a recovery drill.
                 if is_trusted && !matches!(route, Route::Call(_)) {
-                    self.has_serving_peer |=
-                        route == Route::Link && theirs.profile.service == Service::Serving;
+                    if route == Route::Link && theirs.profile.service == Service::Serving {
+                        self.has_serving_peer = true;
+                        record.drop_outdated(ours, theirs);
+                    }
                     adopt_verdicts(record, ours, theirs);
                 }
                 continue;
@@ -292,7 +290,7 @@ impl Arbiter {
 
     /// One explanation for each other history that the operator must know of, the most urgent first.
     pub(crate) fn explanations(&self, now: Instant) -> Vec<(HistoryId, Explanation)> {
-        let Some(Announcement { profile: own, .. }) = &self.own else { return Vec::new() };
+        let Some(own) = &self.own else { return Vec::new() };
         let is_other = |it: &&Sighting| {
             it.profile().id != own.id && (own.standing.is_final() || it.pauses.is_some())
         };
@@ -330,7 +328,7 @@ fn adopt_verdicts(record: &mut Record, ours: &Announcement, peer: &Announcement)
         if verdict.is_operators() {
             record.add(rival, *verdict);
         } else if let Some(proof) = proof.filter(|it| !it.is_outdated(ours)) {
-            record.add_successor(rival, proof.clone());
+            record.add_successor(rival, *proof);
         }
     }
 }

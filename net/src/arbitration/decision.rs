@@ -5,12 +5,12 @@ use quorra_core::history::Foundation;
 use quorra_core::identity::{ClusterId, MemberId};
 
 use super::Route;
-use super::profile::{Announcement, Listed, Service};
+use super::profile::{Address, Announcement, Listed, Service};
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Decision {
-    /// The other history was forced from this one, and responds at the address of this member.
-    Stop(Listed),
+    /// The other history was forced from this one, and responds at this address of the member list.
+    Stop(Address),
     Pause(Cause),
     Serve,
 }
@@ -35,12 +35,11 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
     let has_yielded_to_us = theirs.verdict(own.id).is_some_and(|it| it.winner == own.id);
     // Being forced from this history is not enough: an old copy of the data may just have got a member's
     // address. The other side must be that very member, or have removed one of the current members.
-    let is_replaced = |it: &&Listed| it.id == other.member || has_removed_any(theirs, ours);
-    if let Some(member) = ours.dialed(route).filter(is_replaced)
-        && is_successor
-        && !has_yielded_to_us
+    if let Route::Address(at) = route
+        && (at.0 == other.member || has_removed_any(theirs, ours))
+        && (is_successor && !has_yielded_to_us && ours.listed_at(at).is_some())
     {
-        return Decision::Stop(member.clone());
+        return Decision::Stop(at);
     }
     let cause = if other.service == Service::Yielded {
         None
@@ -77,7 +76,7 @@ fn was_forced_from(child: &Announcement, parent: &Announcement) -> bool {
 /// Whether `one` lists a running member of `other`, or has removed one. They have the same cluster ID, and
 /// so had the same initial members.
 fn counts(one: &Announcement, other: &Announcement) -> bool {
-    let is_listed = |it| one.lists(it);
+    let is_listed = |it: &Listed| it.addresses.iter().any(|at| one.listed_at(*at).is_some());
     has_initial_members(other) || running(other).any(is_listed) || has_removed_running(one, other)
 }
 
@@ -102,9 +101,10 @@ fn outranks(one: &Announcement, other: &Announcement) -> bool {
 }
 
 fn awaits_initial_member(ours: &Announcement, theirs: &Announcement, route: Route) -> bool {
+    let Route::Address(at) = route else { return false };
     let is_unused = began_empty(ours) && !ours.profile.has_data && ours.evidence.writes == 0;
     let is_awaited =
-        has_initial_members(ours) && ours.dialed(route).is_some_and(|it| !it.has_started);
+        has_initial_members(ours) && ours.listed_at(at).is_some_and(|it| !it.has_started);
     is_unused && is_awaited && theirs.evidence.holds_keys
 }
 

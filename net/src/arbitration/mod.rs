@@ -40,7 +40,7 @@ pub use self::arbiter::explain;
 pub use self::explanation::Explanation;
 pub(crate) use self::explanation::Outcome;
 pub(crate) use self::peer_links::PeerLinks;
-pub(crate) use self::profile::{Announcement, Evidence, Profile};
+pub(crate) use self::profile::{Address, Announcement, Evidence, Profile};
 pub use self::record::{CorruptRecord, DISPUTES_MAX, Record};
 
 /// The stored state and the flags with which a member starts.
@@ -76,8 +76,8 @@ pub trait RecordStore {
 pub(crate) enum Route {
     /// In the handshake of an incoming connection. The caller expects to reach the member with the given ID.
     Call(MemberId),
-    /// From the peer URL of the member with the given ID, while that member is not connected from elsewhere.
-    Address(MemberId),
+    /// From a member's peer URL, while that member is not connected from elsewhere.
+    Address(Address),
     /// On another connection to or from a peer.
     Link,
 }

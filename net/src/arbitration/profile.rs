@@ -9,7 +9,6 @@ use quorra_core::replica::Replica;
 use quorra_core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-use super::Route;
 use super::record::{DISPUTES_MAX, Dispute, Successor, Verdict};
 
 /// The limit on the members in an announcement, and separately on the removed members.
@@ -150,12 +149,21 @@ impl Profile {
     }
 }
 
+/// A member's ID, and the checksum of one of its peer URLs, which can be too long for a handshake.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Address(pub(crate) MemberId, u32);
+
+impl Address {
+    pub(crate) fn new(member: MemberId, url: &str) -> Self {
+        Self(member, crc32c::crc32c(url.as_bytes()))
+    }
+}
+
 /// An entry of the sender's member list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Listed {
     pub(super) id: MemberId,
-    /// Checksums of its peer URLs, which can be too long for a handshake.
-    pub(super) addresses: Vec<u32>,
+    pub(super) addresses: Vec<Address>,
     /// It has published itself in this history.
     pub(crate) has_started: bool,
     /// It is the sender, or connected to it.
@@ -164,7 +172,7 @@ pub(crate) struct Listed {
 
 impl Listed {
     pub(super) fn new(id: MemberId, urls: &[String], has_started: bool, is_running: bool) -> Self {
-        let addresses = urls.iter().take(URLS_MAX).map(|url| crc32c::crc32c(url.as_bytes()));
+        let addresses = urls.iter().take(URLS_MAX).map(|url| Address::new(id, url));
         Self { id, addresses: addresses.collect(), has_started, is_running }
     }
 }
@@ -218,8 +226,7 @@ impl Announcement {
         self.evidence.removed.truncate(MEMBERS_MAX);
         self.evidence.markers.0.truncate(MEMBERS_MAX);
         self.evidence.successors.truncate(DISPUTES_MAX);
-        let found = self.evidence.successors.iter_mut().map(|it| &mut it.found_at);
-        found.chain(&mut self.evidence.members).for_each(|it| it.addresses.truncate(URLS_MAX));
+        self.evidence.members.iter_mut().for_each(|it| it.addresses.truncate(URLS_MAX));
         self.disputes.iter_mut().for_each(|it| it.rival.sanitize());
         self.profile.sanitize();
     }
@@ -245,15 +252,8 @@ impl Announcement {
         self.evidence.members.iter().find(|it| it.id == id)
     }
 
-    /// Whether the sender lists this member, at one of these addresses.
-    pub(super) fn lists(&self, member: &Listed) -> bool {
-        let is_shared = |at| member.addresses.contains(at);
-        self.listed(member.id).is_some_and(|it| it.addresses.iter().any(is_shared))
-    }
-
-    /// The listed member at whose address a response has arrived by `route`, if any.
-    pub(super) fn dialed(&self, route: Route) -> Option<&Listed> {
-        self.evidence.members.iter().find(|it| route == Route::Address(it.id))
+    pub(super) fn listed_at(&self, address: Address) -> Option<&Listed> {
+        self.listed(address.0).filter(|it| it.addresses.contains(&address))
     }
 }
 

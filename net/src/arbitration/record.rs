@@ -7,7 +7,7 @@ use quorra_core::history::HistoryId;
 use quorra_core::replica::Replica;
 use serde::{Deserialize, Serialize};
 
-use super::profile::{Announcement, Listed, Profile};
+use super::profile::{Address, Announcement, Profile};
 
 /// How many other histories a member keeps track of.
 pub const DISPUTES_MAX: usize = 8;
@@ -55,18 +55,18 @@ impl Dispute {
 }
 
 /// A history that was proved to have been forced from this one, and to respond at a member's address.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Successor {
     pub(super) id: HistoryId,
-    pub(super) found_at: Listed,
+    pub(super) found_at: Address,
     /// The applied index of the member list that had this address.
     pub(super) applied: u64,
 }
 
 impl Successor {
-    /// Whether a later member list lacks the address. The member that found it had then missed the change.
-    pub(super) fn is_outdated(&self, ours: &Announcement) -> bool {
-        ours.profile.standing.applied > self.applied && !ours.lists(&self.found_at)
+    /// Whether this member has a later member list, which lacks the address.
+    pub(super) fn is_outdated(&self, member: &Announcement) -> bool {
+        member.profile.standing.applied > self.applied && member.listed_at(self.found_at).is_none()
     }
 }
 
@@ -192,9 +192,12 @@ impl Record {
         self.successors.retain(|it| self.disputes.iter().any(|dispute| dispute.rival.id == it.id));
     }
 
-    /// Forgets the outdated proofs, and the verdicts that rest on them.
-    pub(super) fn drop_outdated(&mut self, ours: &Announcement) {
-        for proof in self.successors.extract_if(.., |it| it.is_outdated(ours)) {
+    /// Forgets the verdicts that are outdated for this member and for a peer that serves. The member list
+    /// alone is not enough, because a history that has yielded still commits a pending removal.
+    pub(super) fn drop_outdated(&mut self, ours: &Announcement, peer: &Announcement) {
+        for proof in
+            self.successors.extract_if(.., |it| it.is_outdated(ours) && it.is_outdated(peer))
+        {
             self.disputes
                 .retain(|it| it.rival.id != proof.id || it.verdict.reason != Reason::Succeeded);
         }

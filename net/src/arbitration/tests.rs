@@ -7,7 +7,7 @@ use quorra_core::time::Duration;
 use super::decision::Cause::{self, FewerWrites, KeysOnInitialMember};
 use super::decision::Decision::{self, Pause, Serve, Stop};
 use super::decision::decide;
-use super::profile::{Announcement, Listed, Profile, Quorum, Service};
+use super::profile::{Address, Announcement, Listed, Profile, Quorum, Service};
 use super::record::Successor;
 use super::{DISPUTES_MAX, Record, Route};
 
@@ -37,25 +37,24 @@ fn forced(mut side: Announcement, id: u128, removed: &[u64]) -> Announcement {
     side
 }
 
-/// The proof that `rival` responds at the address of member 1, as of log index 9.
-fn found(rival: &Profile) -> Successor {
-    Successor {
-        id: rival.id,
-        found_at: side("key", &[1], &[1], 0).evidence.members.remove(0),
-        applied: 9,
-    }
+fn address(id: u64) -> Address {
+    Address::new(MemberId(id), &id.to_string())
 }
 
-/// The decision of `ours` to stop for a response at the address of member `id`.
-fn stop(ours: &Announcement, id: u64) -> Decision {
-    Stop(ours.listed(MemberId(id)).expect("it is listed").clone())
+fn at(id: u64) -> Route {
+    Route::Address(address(id))
+}
+
+/// The proof that `rival` responds at the address of member 1, as of log index 9.
+fn found(rival: &Profile) -> Successor {
+    Successor { id: rival.id, found_at: address(1), applied: 9 }
 }
 
 /// Each side's decision when it finds the other at an address from its member list.
 fn meet(one: &Announcement, other: &Announcement) -> [Decision; 2] {
     [(one, other), (other, one)].map(|(ours, theirs)| {
         let dialed = ours.listed(theirs.profile.member).unwrap_or(&ours.evidence.members[0]);
-        decide(ours, theirs, Route::Address(dialed.id))
+        decide(ours, theirs, at(dialed.id.0))
     })
 }
 
@@ -65,14 +64,16 @@ fn only_an_ancestor_stops_and_only_for_a_response_at_a_listed_address() {
     let first = forced(side("key", &[1, 4, 5], &[4, 5], 50), 1, &[2, 3]);
     let second = forced(side("key", &[1], &[1], 5), 2, &[2, 3, 4, 5]);
     for (ancestor, successor) in [(&root, &first), (&root, &second), (&first, &second)] {
-        assert_eq!(meet(ancestor, successor), [stop(ancestor, 1), Serve]);
-        assert_eq!(decide(ancestor, successor, Route::Address(MemberId(77))), Serve);
+        assert_eq!(meet(ancestor, successor), [Stop(address(1)), Serve]);
+        assert_eq!(decide(ancestor, successor, at(77)), Serve);
         assert_eq!(decide(ancestor, successor, Route::Call(MemberId(77))), Serve);
         assert_eq!(decide(successor, ancestor, Route::Call(successor.profile.member)), Serve);
     }
     let early_copy = forced(side("key", &[1], &[1], 5), 4, &[]);
-    assert_eq!(decide(&root, &early_copy, Route::Address(MemberId(3))), Serve);
-    assert_eq!(decide(&root, &early_copy, Route::Address(MemberId(1))), stop(&root, 1));
+    assert_eq!(decide(&root, &early_copy, at(3)), Serve);
+    assert_eq!(decide(&root, &early_copy, at(1)), Stop(address(1)));
+    let former_url = Route::Address(Address::new(MemberId(1), "former"));
+    assert_eq!(decide(&root, &early_copy, former_url), Serve);
     let sibling = forced(side("key", &[2], &[2], 5), 3, &[1, 3]);
     assert_eq!(meet(&first, &sibling), [Serve, Serve]);
     let child_of_sibling = forced(side("key", &[6], &[6], 5), 5, &[1, 2, 3]);
@@ -91,7 +92,7 @@ fn a_forced_history_stops_only_for_a_side_with_its_markers() {
     ancestor.profile.parent = Some(ancestor.profile.root());
     let other = |removed: &[u64]| forced(side("key", &[4], &[4], 5), 2, removed);
     for markers in [&[100, 101][..], &[HistoryId(1).marker().0]] {
-        assert_eq!(meet(&ancestor, &other(markers)), [stop(&ancestor, 4), Serve], "{markers:?}");
+        assert_eq!(meet(&ancestor, &other(markers)), [Stop(address(4)), Serve], "{markers:?}");
     }
     let mut sibling = other(&[100, 101]);
     sibling.profile.parent = ancestor.profile.parent;
@@ -101,22 +102,27 @@ fn a_forced_history_stops_only_for_a_side_with_its_markers() {
 }
 
 #[test]
-fn a_verdict_ends_when_a_later_member_list_lacks_its_address() {
-    let rival = side("winner", &[1], &[1], 0).profile;
+fn a_verdict_ends_when_the_later_lists_of_a_member_and_its_peer_lack_the_address() {
+    let member = |id, url: &str, applied| {
+        let mut it = side("key", &[2, 3], &[2], 0);
+        it.evidence.members.push(Listed::new(MemberId(id), &[url.into()], true, true));
+        it.profile.standing.applied = applied;
+        it
+    };
+    let (rival, removed) = (side("winner", &[1], &[1], 0).profile, member(4, "1", 10));
     let rows = [
-        ([1, 2], "1", 10, true),
-        ([2, 3], "2", 8, true),
-        ([2, 3], "2", 10, false),
-        ([1, 2], "moved", 10, false),
+        (member(1, "1", 10), true),
+        (member(4, "1", 8), true),
+        (member(1, "moved", 10), false),
+        (removed.clone(), false),
     ];
-    for (listed, first_url, applied, remains) in rows {
-        let (mut ours, mut record) = (side("key", &listed, &[2], 0), Record::default());
-        ours.evidence.members[0] =
-            Listed::new(MemberId(listed[0]), &[first_url.into()], true, true);
-        ours.profile.standing.applied = applied;
-        record.add_successor(&rival, found(&rival));
-        record.drop_outdated(&ours);
-        assert_eq!(record.has_yielded(), remains, "{listed:?} at {first_url}, index {applied}");
+    for (row, (one, remains)) in rows.iter().enumerate() {
+        for (ours, peer) in [(one, &removed), (&removed, one)] {
+            let mut record = Record::default();
+            record.add_successor(&rival, found(&rival));
+            record.drop_outdated(ours, peer);
+            assert_eq!(record.has_yielded(), *remains, "row {row}");
+        }
     }
 }
 
@@ -161,7 +167,7 @@ fn another_cluster_pauses_only_an_unused_one_that_awaits_it() {
     assert_eq!(meet(&new(&[1, 2, 3], 0), &with_keys), [Pause(KeysOnInitialMember), Serve]);
     assert_eq!(meet(&new(&[1, 2, 3], 0), &without), [Serve, Serve]);
     assert_eq!(meet(&new(&[1, 2, 3], 1), &with_keys), [Serve, Serve]);
-    assert_eq!(decide(&new(&[1, 2, 3, 4], 0), &with_keys, Route::Address(MemberId(4))), Serve);
+    assert_eq!(decide(&new(&[1, 2, 3, 4], 0), &with_keys, at(4)), Serve);
     assert_eq!(decide(&new(&[1, 2, 3], 0), &with_keys, Route::Call(MemberId(2))), Serve);
 }
 

@@ -57,6 +57,7 @@ use self::versions::Versions;
 use super::frame::{self, Kind};
 use super::handshake::{self, Hello, Lane, Signed};
 use super::{TopMessage, message};
+use crate::arbitration::Address;
 use crate::machine::{ConnectionId, Level};
 use crate::statistics::{DiskHang, Vitals};
 
@@ -648,10 +649,12 @@ impl Links {
             outgoing.state = Attempt::Waiting(now + RETRY_MAX);
             return;
         };
+        let dialed = Some(Address::new(id, url));
         self.opened += 1;
         outgoing.state = Attempt::Opening(connection, now + OPEN_TIMEOUT);
         self.orders.push_back(Order::Connect(connection, url.clone()));
-        self.connections.insert(connection, Connection::new(Role::Outgoing(id, lane), now));
+        let opened = Connection { dialed, ..Connection::new(Role::Outgoing(id, lane), now) };
+        self.connections.insert(connection, opened);
     }
 
     /// When [`Self::tick`] has something to do next.

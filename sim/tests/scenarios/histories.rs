@@ -2,6 +2,7 @@
 //! after a wipe or `--force-new-cluster`.
 
 use quorra_core::format::Level;
+use quorra_net::proto::MemberRemoveRequest;
 use quorra_sim::scenario::{Flag, Scenario};
 
 use crate::seconds;
@@ -298,6 +299,32 @@ fn a_learner_that_replays_an_old_member_list_stops_nobody_for_a_removed_host() {
         s.replica(5).map(|it| it.state().revision()),
         s.replica(0).map(|it| it.state().revision())
     );
+}
+
+#[test]
+fn a_removal_that_is_committed_after_the_verdict_does_not_end_it() {
+    let mut s = Scenario::start(3);
+    let leader = s.leader();
+    let (forced, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    s.put(leader, "key", "old");
+    let id = s.replica(forced).expect("it runs").id();
+    s.wait(seconds(10));
+    s.kill(forced);
+    s.wait(seconds(3));
+    s.hang_wal(other);
+    _ = s.send(leader, "etcdserverpb.Cluster/MemberRemove", &MemberRemoveRequest { id: id.0 });
+    s.wait(seconds(1) / 2);
+    [leader, other].into_iter().for_each(|at| s.kill(at));
+    s.heal_disk(other);
+    s.set(forced, Flag::ForceNewCluster(true));
+    s.restart(forced);
+    s.put(forced, "key", "forced");
+    [leader, other].into_iter().for_each(|at| s.restart(at));
+    s.until("the removal is applied", |s| {
+        s.replica(leader).is_some_and(|it| it.membership().removed.contains(&id))
+    });
+    s.wait(seconds(10));
+    [leader, other].into_iter().for_each(|at| s.expect_unavailable(at));
 }
 
 #[test]

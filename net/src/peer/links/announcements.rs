@@ -126,7 +126,9 @@ impl Links {
     /// Version 0.4.0 reports a removal only in its refusal, not in the announcement.
     pub(super) fn note_removal(&mut self, by: MemberId) {
         let last = self.announcements.received.back_mut();
-        if let Some(encounter) = last.filter(|it| it.route == Route::Address(by)) {
+        if let Some(encounter) =
+            last.filter(|it| matches!(it.route, Route::Address(at) if at.0 == by))
+        {
             encounter.announcement.evidence.removed.insert(0, self.me);
         }
     }
@@ -249,7 +251,10 @@ impl Links {
         let (route, is_trusted) = match found.role {
             Role::Outgoing(id, _) => {
                 let is_listed = self.is_at_listed_address(id) && !self.keys.is_given();
-                (self.route_to(id), is_listed || self.is_proven(&sealed, RESPONSE, &found.hello))
+                (
+                    self.route_of(connection),
+                    is_listed || self.is_proven(&sealed, RESPONSE, &found.hello),
+                )
             }
             // Distrust a caller that is not the process that responded at the peer's URL. It may run on a
             // copy of the peer's data, and carry verdicts from a test of disaster recovery.
@@ -268,21 +273,29 @@ impl Links {
     }
 
     /// A peer of version 0.3.0 has refused a connection, because it has this standing.
-    pub(super) fn report_standing(&mut self, id: MemberId, theirs: Standing) {
+    pub(super) fn report_standing(
+        &mut self,
+        connection: ConnectionId,
+        id: MemberId,
+        theirs: Standing,
+    ) {
         let Some(peer) = self.peers.get(&id) else { return };
         let implied = implied_by(theirs, self.membership.cluster, id, &peer.urls);
-        self.report(implied, self.route_to(id), true);
+        self.report(implied, self.route_of(connection), true);
     }
 
     fn is_at_listed_address(&self, id: MemberId) -> bool {
         self.peers.get(&id).is_some_and(|peer| !peer.newcomer && peer.claimed_urls.is_empty())
     }
 
-    /// Classifies a response from the URL of member `id`. `Route::Address` suggests that the responder has
-    /// replaced that member. If the member still dials this one, its listed URL is merely wrong.
-    fn route_to(&self, id: MemberId) -> Route {
-        let is_absent = self.peers.get(&id).is_some_and(|peer| peer.incoming.is_empty());
-        if is_absent && self.is_at_listed_address(id) { Route::Address(id) } else { Route::Link }
+    /// Classifies a response on an outgoing connection. `Route::Address` suggests that the responder has
+    /// replaced the member that was dialed. If that member still dials this one, its listed URL is merely wrong.
+    fn route_of(&self, connection: ConnectionId) -> Route {
+        let is_absent = |id| self.peers.get(&id).is_some_and(|peer| peer.incoming.is_empty());
+        let dialed = self.connections.get(&connection).and_then(|it| it.dialed);
+        dialed
+            .filter(|at| is_absent(at.0) && self.is_at_listed_address(at.0))
+            .map_or(Route::Link, Route::Address)
     }
 
     fn open_sealed(

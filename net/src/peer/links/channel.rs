@@ -14,6 +14,7 @@ use quorra_core::time::{Duration, Instant};
 use super::super::handshake::Lane;
 use super::announcements::Announced;
 use super::backlog::Backlog;
+use crate::arbitration::Address;
 
 /// The time within which a caller must authenticate. Traffic does not extend it.
 pub(super) const GREETING_TIME: Duration = Duration::from_secs(4);
@@ -45,6 +46,8 @@ pub(super) struct Connection {
     pub(super) version: Level,
     /// The encoded hello, over which proofs are computed.
     pub(super) hello: Bytes,
+    /// Outgoing: the address that was dialed, which may have left the member list since.
+    pub(super) dialed: Option<Address>,
     /// Outgoing: the peer's newest incarnation that had dialed this member when the hello was sent.
     pub(super) newest_caller: Option<Incarnation>,
     /// The opener's proof. It is kept even if there is no key to verify it with yet.
@@ -96,6 +99,7 @@ impl Connection {
             open: false,
             version: Level::One,
             hello: Bytes::new(),
+            dialed: None,
             newest_caller: None,
             proof: None,
             proven: false,

@@ -298,7 +298,7 @@ impl Links {
             if is_believed || !(peer.newcomer || self.keys.is_given()) {
                 self.on_other_history(now, id, theirs);
                 if announced == Announced::Nothing {
-                    self.report_standing(id, theirs);
+                    self.report_standing(connection, id, theirs);
                 }
             }
             return self.leave_other_history(now, id, connection);
