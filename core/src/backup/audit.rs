@@ -27,6 +27,8 @@ pub(crate) struct Audit {
     pub(crate) series: Series,
     pub(crate) label: Label,
     pub(crate) term: Term,
+    /// From this index on, every entry of the leader's log has that term.
+    pub(crate) in_term_from: Option<Index>,
     /// The last entry that the leader has stored.
     pub(crate) tip: Index,
     /// The full backup that the leader has stored last.
@@ -148,9 +150,9 @@ impl Audit {
                 self.failed.contains_key(full) && !intact.reaches(self.series, full.end.index)
             }),
             extent: own.iter().map(|it| catalog.extent(*it)).fold(Extent::default(), Extent::join),
-
             is_contested: catalog.contested_after(self.series).is_some()
                 || !are_of_one_log(&pieces)
+                || pieces.iter().any(|piece| self.contradicts(piece))
                 || !has_one_leader_per_term(own.iter().flat_map(|it| catalog.heartbeats(*it))),
             ..Audited::default()
         };
@@ -216,6 +218,12 @@ impl Audit {
             .leftovers
             .sort_by_cached_key(|it| all.iter().any(|other| catalog.descends_from(*it, *other)));
         Ok(found)
+    }
+
+    /// Whether the leader's log has a later term where this piece ends. The leader's own pieces need not show
+    /// that, if its uploads have failed since its term began.
+    fn contradicts(&self, piece: &Piece) -> bool {
+        piece.end.term < self.term && self.in_term_from.is_some_and(|it| it <= piece.end.index)
     }
 
     /// Finds a full backup that the last audit kept and that has disappeared since.

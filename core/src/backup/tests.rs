@@ -24,6 +24,7 @@ struct Target {
     state: State,
     point: Point,
     term: Term,
+    in_term_from: Option<Index>,
     /// How many hours the leader's clock is ahead.
     skew: i64,
     last_full: Option<Piece>,
@@ -120,6 +121,7 @@ impl Target {
             state: State::new(10),
             point: Point::default(),
             term: Term(1),
+            in_term_from: None,
             skew: 0,
             last_full: None,
             label: label(1),
@@ -184,6 +186,7 @@ impl Target {
             series,
             label,
             term,
+            in_term_from: self.in_term_from,
             tip,
             latest,
             retention: Some(retention),

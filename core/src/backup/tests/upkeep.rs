@@ -97,3 +97,14 @@ fn a_copy_that_leads_in_the_same_term_is_recognized_by_its_heartbeats() {
     assert!(copy.live(Retention::default()).is_contested);
     assert!(original.files.keys().all(|name| copy.files.contains_key(name)));
 }
+
+#[test]
+fn a_piece_of_an_earlier_term_must_end_before_the_leaders_term() {
+    for (distance, is_contested) in [(0, true), (1, false)] {
+        let mut target = Target::labelled(1, 1);
+        target.log(4);
+        target.term = Term(2);
+        target.in_term_from = Some(Index(target.point.index.0 + distance));
+        assert_eq!(target.audit(Retention::default()).is_contested, is_contested);
+    }
+}

@@ -28,6 +28,8 @@ const READ_BYTES: u64 = 512 << 10;
 pub(super) struct Leadership {
     pub(super) term: Term,
     pub(super) since: Instant,
+    /// An entry from the beginning of the term. None for the final upload of a member that does not lead.
+    pub(super) first: Option<Index>,
 }
 
 impl Leadership {
@@ -205,7 +207,7 @@ impl LogUpload {
             let (piece, bytes) = log_piece::encode(self.series, self.tip, &entries);
             self.store(Step::StoreLog { key, piece, bytes, is_retry: false }, context);
         } else if let Some(Moment { now, time, applied }) = self.moment {
-            let Leadership { term, since } = self.leadership;
+            let Leadership { term, since, .. } = self.leadership;
             let uptime = now.monotonic.since(since).as_millis() as u64;
             let Point { index, time: stamp, .. } = self.tip;
             let heartbeat = Heartbeat { term, uptime, index, stamp, time, key, applied };

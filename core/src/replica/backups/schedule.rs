@@ -50,13 +50,13 @@ impl Schedule {
         self.report_due.or_earlier(&[self.session.as_ref().and_then(Session::deadline)])
     }
 
-    fn switch(&mut self, term: Option<Term>, now: Now) {
+    fn switch(&mut self, term: Option<Term>, first: Option<Index>, now: Now) {
         self.idle.failures = self.status().failures;
         self.standby.suspend();
         self.session = term.map(|term| {
             self.leadership.take_if(|last| last.term != term);
             let leadership =
-                self.leadership.get_or_insert(Leadership { term, since: now.monotonic });
+                self.leadership.get_or_insert(Leadership { term, since: now.monotonic, first });
             Session::new(
                 *leadership,
                 BackupStatus { active_since: Some(now.wall), ..self.idle.clone() },
@@ -67,7 +67,7 @@ impl Schedule {
     pub(super) fn begin_last_upload(&mut self, term: Term, now: Now) {
         match &mut self.session {
             Some(session) => session.hurry(false),
-            None => self.switch(Some(term), now),
+            None => self.switch(Some(term), None, now),
         }
     }
 
@@ -81,7 +81,7 @@ impl Schedule {
     ) {
         if term != self.term() && !context.is_stopping {
             context.barrier.cancel();
-            self.switch(term, context.now);
+            self.switch(term, Some(context.applied), context.now);
         }
         if term.is_some() {
             self.clock.observe(moment.now, moment.time);

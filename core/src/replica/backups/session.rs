@@ -191,9 +191,8 @@ impl Session {
             None => (uploads.former.map(|series| (series, Index(0))), &self.status.full_failure),
         };
         if let Some((moment, end)) = uploads.stall.advance(failure.is_some(), context).zip(end) {
-            let Leadership { term, since } = self.leadership;
-            let uptime = moment.now.monotonic.since(since).as_millis() as u64;
-            self.upkeep.audit(end, (uploads.label, term), Some(uptime), context);
+            let uptime = moment.now.monotonic.since(self.leadership.since).as_millis() as u64;
+            self.upkeep.audit(end, (uploads.label, self.leadership), Some(uptime), context);
         }
     }
 
@@ -263,7 +262,7 @@ impl Session {
                     (Some(moment.now.wall), None);
                 if !context.is_stopping {
                     let end = (log.series, log.tip.index);
-                    self.upkeep.audit(end, (uploads.label, self.leadership.term), None, context);
+                    self.upkeep.audit(end, (uploads.label, self.leadership), None, context);
                 }
             }
             (Some(Event::Failed(reason)), _) => self.status.log_failure = Some(reason),

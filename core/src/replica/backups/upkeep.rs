@@ -10,12 +10,13 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::context::{Context, check_interval, patience};
+use super::log::Leadership;
 use crate::backup::audit::{Audit, Audited, Stall};
 use crate::backup::note::Label;
 use crate::backup::work::{Outcome, Step};
 use crate::backup::{Piece, Policy, Progress, Series};
 use crate::limits::BACKUP_VERIFY_BYTES_PER_SECOND;
-use crate::raft::{Index, Term};
+use crate::raft::Index;
 use crate::replica::JobId;
 use crate::time::{Duration, Instant, Now, WallTime};
 
@@ -94,7 +95,7 @@ impl Upkeep {
     pub(super) fn audit(
         &mut self,
         (series, tip): (Series, Index),
-        (label, term): (Label, Term),
+        (label, leadership): (Label, Leadership),
         stalled_at: Option<u64>,
         context: &mut Context<'_>,
     ) {
@@ -109,7 +110,8 @@ impl Upkeep {
             series,
             stall: stalled_at.map(|uptime| Stall { uptime, proven }),
             label,
-            term,
+            term: leadership.term,
+            in_term_from: leadership.first,
             tip,
             latest: self.latest,
             retention: (now >= self.prunes_from).then(|| context.retention()),
