@@ -105,7 +105,9 @@ impl OperatorWorld {
     /// members on which all of them agree.
     pub(super) fn limit_commands_to(&mut self, at: usize) {
         let replica = self.fleet.machines[at].replica();
-        let Some(replica) = replica.filter(|it| self.ledger.has_split && it.has_joined()) else {
+        let Some(replica) =
+            replica.filter(|it| self.ledger.has_split && (it.has_joined() || it.knows_members()))
+        else {
             return;
         };
         let listed = &replica.membership().members;
