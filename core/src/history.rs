@@ -10,6 +10,7 @@
 
 mod standing;
 
+use alloc::vec::Vec;
 use core::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -62,6 +63,30 @@ impl HistoryId {
 impl fmt::Display for HistoryId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:032x}", self.0)
+    }
+}
+
+/// The limit on [`DescentMarkers`], which must fit in a peer handshake.
+pub(crate) const MARKERS_MAX: usize = 32;
+
+/// What a history must have inherited to descend from one that a version before 0.5.0 has forced.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DescentMarkers {
+    pub(crate) ids: Vec<MemberId>,
+    /// How many of them are a proof.
+    pub(crate) required: usize,
+}
+
+impl DescentMarkers {
+    /// The markers to look for.
+    pub fn ids(&self) -> impl Iterator<Item = MemberId> {
+        self.ids.iter().copied().take(MARKERS_MAX)
+    }
+
+    /// Whether a history that has inherited these IDs is a descendant.
+    #[must_use]
+    pub fn prove(&self, inherited: &[MemberId]) -> bool {
+        self.ids().filter(|id| inherited.contains(id)).count() >= self.required.max(1)
     }
 }
 

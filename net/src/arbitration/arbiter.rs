@@ -9,10 +9,10 @@ use quorra_core::replica::Replica;
 use quorra_core::time::{Duration, Instant};
 
 use super::decision::{Cause, Decision, decide};
-use super::profile::{Announcement, Evidence, Listed, MEMBERS_MAX, Profile, Quorum, Service};
+use super::profile::{Announcement, Listed, MEMBERS_MAX, Profile, Quorum, Service};
 use super::record::{Dispute, Successor};
 use super::{
-    DISPUTES_MAX, Encounter, Explanation, Outcome, PeerLinks, Record, RecordStore, Route, Settings,
+    Contacts, DISPUTES_MAX, Encounter, Explanation, Outcome, Record, RecordStore, Route, Settings,
 };
 
 /// How long a sole member that may have been wiped, or was paused, waits for peers to connect before it
@@ -25,7 +25,6 @@ const DECISION_TIME: Duration = Duration::from_secs(3);
 /// A member that has yielded soon exits. `doctor` keeps showing how to rejoin it for this long.
 const REPORT_TIME: Duration = Duration::from_secs(600);
 const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
-const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(2);
 const SIGHTINGS_MAX: usize = 64;
 
 const YIELDED: &str = "this member serves no clients, because it has met another history of its \
@@ -64,10 +63,10 @@ pub(crate) struct Arbiter {
     /// This member, as of the last review.
     own: Option<Profile>,
     has_serving_peer: bool,
-    started: Instant,
+    pub(crate) started: Instant,
     listens_until: Option<Instant>,
-    next_review: Instant,
-    next_announcement: Instant,
+    /// When [`Self::advance`] is due. An idle member is not woken for that.
+    pub(crate) next_review: Instant,
 }
 
 impl Arbiter {
@@ -118,6 +117,11 @@ impl Arbiter {
         self.is_withdrawn() && !(self.has_serving_peer && self.record.has_only_guessed())
     }
 
+    /// Whether this member must give no quorum to its peers, which do not hear why it has paused.
+    pub(crate) fn abstains(&self) -> bool {
+        self.service() == Service::Suspended && self.has_serving_peer
+    }
+
     fn service(&self) -> Service {
         match self.sightings.values().any(|it| it.pauses.is_some()) {
             _ if self.record.has_yielded() => Service::Yielded,
@@ -126,96 +130,80 @@ impl Arbiter {
         }
     }
 
-    /// Whether [`Self::advance`] is due. An idle member is not woken for that.
-    pub(crate) fn is_due(&self, now: Instant) -> bool {
-        now >= self.next_review
-    }
-
     /// The next review, if the member is paused or still listening for peers, and so may begin to serve then.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         (self.listens_until.is_some() || self.record.was_suspended).then_some(self.next_review)
     }
 
-    /// Processes the received announcements, decides whether to serve, and updates this member's
-    /// announcement.
-    pub(crate) fn advance(&mut self, now: Instant, replica: &Replica, links: &mut impl PeerLinks) {
+    /// Decides whether to serve, and returns this member's announcement.
+    pub(crate) fn advance(
+        &mut self,
+        now: Instant,
+        replica: &Replica,
+        peers: &Contacts,
+    ) -> Announcement {
         self.next_review = now + REVIEW_INTERVAL;
         self.listens_until.take_if(|until| *until <= now);
         self.sightings.retain(|_, it| {
             it.is_current(now)
                 || it.profile().service == Service::Yielded && now < it.last + REPORT_TIME
         });
-        while let Some(mut encounter) = links.next_encounter() {
-            encounter.announcement.sanitize();
-            links.review_restore(now, &encounter, replica, now.since(self.started));
-            self.remember(now, encounter);
-        }
-        let mut ours = self.describe(now, replica, links);
-        let has_history = ours.profile.standing.is_final();
-        if has_history {
+        let mut ours = self.describe(now, replica, peers);
+        if ours.profile.standing.is_final() {
             self.record.describe(ours.profile.id);
         }
         let believes_callers =
-            ours.evidence.members.len() == 1 && !ours.profile.is_forced() && !links.has_secret();
+            ours.evidence.members.len() == 1 && !ours.profile.is_forced() && !peers.has_peer_secret;
         self.review(now, &ours, believes_callers);
-        if has_history && self.apply_overrule(&ours.profile) {
+        if self.apply_overrule(&ours.profile) {
             self.review(now, &ours, believes_callers);
         }
         ours.profile.service = self.service();
         self.record.was_suspended = ours.profile.service == Service::Suspended
             || self.record.was_suspended && now < self.started + SILENCE;
-        links.abstain(ours.profile.service == Service::Suspended && self.has_serving_peer);
-        let has_news = self.record != self.stored;
-        if has_news {
+        if self.record != self.stored {
             self.stored.clone_from(&self.record);
             self.store.iter_mut().for_each(|store| store.store(&self.record));
         }
-        if has_history {
-            ours.disputes.clone_from(&self.record.disputes);
-            ours.evidence.successors.clone_from(&self.record.successors);
-            links.set_announcement(now, &ours, self.record.has_yielded());
-            if has_news || now >= self.next_announcement {
-                self.next_announcement = now.next_period(ANNOUNCE_INTERVAL);
-                links.announce(now);
-            }
-        }
-        self.own = Some(ours.profile);
+        let own = self.own.insert(ours.profile.clone());
+        let is_ahead = |it: &Profile| it.id == own.id && it.standing.applied > own.standing.applied;
+        let may_lag =
+            own.quorum.is_none() || self.sightings.values().any(|it| is_ahead(it.profile()));
+        self.record.announce(&mut ours, may_lag);
+        ours.sanitize();
+        ours
     }
 
-    fn remember(&mut self, now: Instant, encounter: Encounter) {
+    pub(crate) fn remember(&mut self, now: Instant, mut encounter: Encounter) {
+        encounter.announcement.disputes.append(&mut encounter.announcement.evidence.unconfirmed);
+        encounter.announcement.sanitize();
         let theirs = &encounter.announcement.profile;
         let key = (theirs.id, theirs.member, encounter.route, encounter.is_trusted);
-        let first = self.sightings.get(&key).map_or(now, |it| it.first);
+        let first =
+            self.sightings.get(&key).filter(|it| it.is_current(now)).map_or(now, |it| it.first);
         self.sightings.insert(key, Sighting { encounter, first, last: now, pauses: None });
         if self.sightings.len() > SIGHTINGS_MAX {
-            let least =
-                self.sightings.iter().min_by_key(|(_, it)| (it.encounter.is_trusted, it.last));
-            let least = least.map_or(key, |(key, _)| *key);
-            self.sightings.remove(&least);
+            let ranks =
+                self.sightings.iter().map(|(key, it)| (it.encounter.is_trusted, it.last, *key));
+            self.sightings.remove(&ranks.min().map_or(key, |(.., key)| key));
         }
     }
 
     /// This member's announcement, before it has decided anything.
-    fn describe(&self, now: Instant, replica: &Replica, links: &impl PeerLinks) -> Announcement {
-        let (mut profile, membership) = (Profile::of(replica), replica.membership());
-        profile.quorum = links.quorum_heard(now).map(|heard| Quorum::heard(now.since(heard)));
-        let members = membership.members.values().take(MEMBERS_MAX).map(|it| {
-            Listed::new(it.id, &it.peer_urls, !it.client_urls.is_empty(), links.is_running(it.id))
-        });
-        let heard = self.sightings.values().flat_map(|it| it.encounter.announcement.ids());
-        let evidence = Evidence {
-            members: members.collect(),
-            removed: replica
-                .state()
-                .removed_and_markers(&heard.collect())
-                .take(MEMBERS_MAX)
-                .collect(),
-            markers: replica.state().descent_markers(),
-            writes: replica.key_writes(),
-            holds_keys: replica.holds_keys(),
-            successors: Vec::new(),
-        };
-        Announcement { sent: 0, profile, disputes: Vec::new(), evidence }
+    fn describe(&self, now: Instant, replica: &Replica, peers: &Contacts) -> Announcement {
+        let (mut ours, state) = (Announcement::from(Profile::of(replica)), replica.state());
+        ours.profile.quorum = peers.quorum_heard.map(|heard| Quorum::heard(now.since(heard)));
+        ours.evidence.members = Vec::from_iter(state.membership().members.values().map(|it| {
+            let is_running = peers.running.contains(&it.id);
+            Listed::new(it.id, &it.peer_urls, !it.client_urls.is_empty(), is_running)
+        }));
+        let heard =
+            self.sightings.values().flat_map(|it| it.encounter.announcement.ids()).collect();
+        ours.evidence.removed = state.removed_and_markers(&heard).take(MEMBERS_MAX).collect();
+        ours.evidence.markers = state.descent_markers();
+        ours.evidence.writes = replica.key_writes();
+        ours.evidence.holds_keys = replica.holds_keys();
+        ours
     }
 
     /// Takes over the verdicts of peers and of the operator, and decides about each other history.
@@ -268,14 +256,12 @@ impl Arbiter {
     /// Reverses every verdict against this history, if `--overrule-history` names a history that stops or
     /// pauses it.
     fn apply_overrule(&mut self, own: &Profile) -> bool {
-        let Some(named) = self.overrule else { return false };
+        let Some(named) = self.overrule.filter(|_| own.standing.is_final()) else { return false };
         let stored = self.record.disputes.iter().filter(|it| it.is_lost());
         let mut winners = Vec::from_iter(stored.map(|it| (it.rival.clone(), None)));
-        let pausing =
-            self.sightings.values().find(|it| it.pauses.is_some() && it.profile().id == named);
-        if let Some(theirs) = pausing.map(|it| &it.encounter.announcement) {
-            winners.push((theirs.profile.clone(), theirs.verdict(own.id)));
-        }
+        let pausing = self.sightings.values().filter(|it| it.pauses.is_some());
+        let theirs = pausing.map(|it| &it.encounter.announcement).find(|it| it.profile.id == named);
+        winners.extend(theirs.map(|it| (it.profile.clone(), it.verdict(own.id))));
         let applies = winners.iter().any(|(rival, _)| rival.id == named);
         if applies {
             winners.iter().for_each(|(rival, offered)| self.record.overrule(own, rival, *offered));
@@ -305,11 +291,9 @@ impl Arbiter {
             let mut explanation = Explanation::new(own, &theirs, &self.record, cause);
             explanation.is_over = side.iter().all(|it| !it.is_current(now));
             let has_lasted = side.iter().any(|it| it.last >= it.first + DECISION_TIME);
-            let is_reported = match explanation.outcome {
-                Outcome::Won => true,
-                Outcome::Lost => !explanation.is_over,
-                Outcome::Split => !explanation.is_over && has_lasted,
-            };
+            let is_settled = explanation.outcome == Outcome::Lost || has_lasted;
+            let is_reported =
+                explanation.outcome == Outcome::Won || is_settled && !explanation.is_over;
             all.extend(is_reported.then_some((side[0].profile().id, explanation)));
         }
         if all.iter().all(|(_, it)| it.outcome != Outcome::Lost) {

@@ -2,10 +2,10 @@
 //! The [parent module](super) defines the terms, and `docs/clustering.md` has the table.
 
 use quorra_core::history::Foundation;
-use quorra_core::identity::{ClusterId, MemberId};
+use quorra_core::identity::ClusterId;
 
 use super::Route;
-use super::profile::{Address, Announcement, Listed, Service};
+use super::profile::{Address, Announcement, Service};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Decision {
@@ -20,8 +20,7 @@ pub(super) enum Decision {
 pub(super) enum Cause {
     /// The other history regards this side's members as its own, and has a quorum.
     Quorum,
-    /// The other history regards this side's members as its own, both began empty, and this side has fewer
-    /// writes.
+    /// Like `Quorum`, but instead both began empty, and this side has fewer writes.
     FewerWrites,
     /// This cluster is unused, and the host of one of its initial members holds keys.
     KeysOnInitialMember,
@@ -31,13 +30,12 @@ pub(super) enum Cause {
 
 pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -> Decision {
     let (own, other) = (&ours.profile, &theirs.profile);
-    let is_successor = was_forced_from(theirs, ours);
     let has_yielded_to_us = theirs.verdict(own.id).is_some_and(|it| it.winner == own.id);
     // Being forced from this history is not enough: an old copy of the data may just have got a member's
     // address. The other side must be that very member, or have removed one of the current members.
     if let Route::Address(at) = route
         && (at.0 == other.member || has_removed_any(theirs, ours))
-        && (is_successor && !has_yielded_to_us && ours.listed_at(at).is_some())
+        && (was_forced_from(theirs, ours) && !has_yielded_to_us && ours.listed_at(at).is_some())
     {
         return Decision::Stop(at);
     }
@@ -48,8 +46,9 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
     } else if own.root() == other.root() {
         // A history that was forced on a copy of a member's data still lists that member, so its list proves
         // nothing. Only by dialing this member does the other side show that it regards it as its own.
-        let is_claimed = is_successor && route == Route::Call(own.member) && other.quorum.is_some();
-        is_claimed.then_some(Cause::Quorum)
+        let is_claimed = route == Route::Call(own.member) && other.quorum.is_some();
+        let is_replaced = was_forced_from(ours, theirs) || has_removed_any(ours, theirs);
+        (is_claimed && !is_replaced).then_some(Cause::Quorum)
     } else {
         let is_counted = route == Route::Call(own.member) || counts(theirs, ours);
         let is_mutual = counts(ours, theirs) && claim(ours, theirs).is_some();
@@ -58,26 +57,29 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
     cause.map_or(Decision::Serve, Decision::Pause)
 }
 
-/// Whether `child` was forced from `parent`, once or repeatedly. Only a forced start keeps the cluster key.
+/// Whether `child` provably was forced from `parent`, once or repeatedly. Only a forced start keeps the key.
 ///
-/// If `parent` is forced too, `child` must have inherited its ID or its markers.
+/// If `parent` is forced too, `child` must have inherited its ID, its markers, or two of its members: it has
+/// added all but one itself. Siblings can generate equal member IDs and markers if their clocks are equal.
 fn was_forced_from(child: &Announcement, parent: &Announcement) -> bool {
-    let (later, earlier) = (&child.profile, &parent.profile);
-    let has = |id: &&MemberId| child.listed(**id).is_some() || child.evidence.removed.contains(id);
+    let (later, earlier, removed) = (&child.profile, &parent.profile, &child.evidence.removed);
+    let shares_member = parent.listed(later.member).is_some() && !has_removed_any(parent, child);
+    let gone = parent.evidence.members.iter().filter(|it| removed.contains(&it.id)).count();
     let is_sibling = later.parent.is_some() && later.parent == earlier.parent;
-    let (markers, inconclusive) = &parent.evidence.markers;
     let is_descendant = !earlier.is_forced()
         || later.parent == Some(earlier.id)
-        || child.evidence.removed.contains(&earlier.id.marker())
-        || !is_sibling && markers.iter().filter(has).count() > *inconclusive;
+        || removed.contains(&earlier.id.marker())
+        || !is_sibling
+            && (gone + usize::from(shares_member) > 1 || parent.evidence.markers.prove(removed));
     later.root() == earlier.root() && later.is_forced() && is_descendant
 }
 
 /// Whether `one` lists a running member of `other`, or has removed one. They have the same cluster ID, and
 /// so had the same initial members.
 fn counts(one: &Announcement, other: &Announcement) -> bool {
-    let is_listed = |it: &Listed| it.addresses.iter().any(|at| one.listed_at(*at).is_some());
-    has_initial_members(other) || running(other).any(is_listed) || has_removed_running(one, other)
+    let running = other.evidence.members.iter().filter(|it| it.is_running);
+    let lists = running.flat_map(|it| &it.addresses).any(|at| one.listed_at(*at).is_some());
+    has_initial_members(other) || lists || has_removed_running(one, other)
 }
 
 /// Why `other` must pause for `one`, provided that `one` regards the members of `other` as its own.
@@ -123,9 +125,5 @@ fn has_removed_any(one: &Announcement, other: &Announcement) -> bool {
 }
 
 fn has_removed_running(one: &Announcement, other: &Announcement) -> bool {
-    running(other).any(|it| one.evidence.removed.contains(&it.id))
-}
-
-fn running(side: &Announcement) -> impl Iterator<Item = &Listed> {
-    side.evidence.members.iter().filter(|it| it.is_running)
+    other.evidence.members.iter().any(|it| it.is_running && one.evidence.removed.contains(&it.id))
 }

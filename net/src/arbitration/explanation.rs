@@ -40,6 +40,8 @@ impl Explanation {
         cause: Option<Cause>,
     ) -> Self {
         let (theirs, all) = (&heard[0].profile, heard.iter().map(|it| &it.profile));
+        let holding =
+            |it: &Profile| format!("{} at {} holds {}.", it.name, it.peer_url, it.standing);
         let holdings = Vec::from_iter([ours].into_iter().chain(all).map(holding)).join(" ");
         let has_yielded = record.has_yielded_to(theirs.id);
         if has_yielded || cause.is_some() {
@@ -69,13 +71,15 @@ impl Explanation {
         let (names, other) =
             (Vec::from_iter(losers.iter().map(|it| &*it.name)).join(" and "), &winner.name);
         let subject = if losers.len() > 1 { format!("Each of {names}") } else { names.clone() };
-        let why = match has_yielded {
-            true => format!(", because its history has yielded to that of {other}"),
-            false => format!(" while it hears {other}, which has another history"),
-        };
-        let summary = format!("{subject} serves no clients{why}");
+        let mut summary = format!("{subject} serves no clients");
         let mut advice = String::from("No data is deleted.");
-        if !has_yielded {
+        if has_yielded {
+            summary += &format!(", because its history has yielded to that of {other}");
+            advice += &format!(
+                " If {other} was removed from a cluster that still serves, only stop it and restart {names}."
+            );
+        } else {
+            summary += &format!(" while it hears {other}, which has another history");
             advice += &format!(
                 " If {other} and its peers are leftovers, stop them, which ends the pause."
             );
@@ -132,13 +136,9 @@ fn reason(record: &Record, rival: &Profile, cause: Option<Cause>) -> &'static st
         }
         Some(Cause::Overruled) => "The other side reports that an operator has decided that.",
         None if is_overruled => "An operator has decided that.",
-        None if record.is_proved(rival.id) => "The other history was forced from this one.",
+        None if record.proof(rival.id).is_some() => "The other history was forced from this one.",
         None => "Version 0.4.0 has guessed that. If this member's peers serve, overrule it.",
     }
-}
-
-fn holding(Profile { name, peer_url, standing, .. }: &Profile) -> String {
-    format!("{name} at {peer_url} holds {standing}.")
 }
 
 fn quoted_url(Profile { peer_url, .. }: &Profile) -> String {

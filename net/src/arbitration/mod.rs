@@ -11,7 +11,8 @@
 //! - A stop needs a *verdict*: a proof that the other history was made from this one by
 //!   `--force-new-cluster`, or an operator's decision. The member stores it in its [`Record`], and passes it
 //!   on. Its history has then *yielded*. Verdicts are ordered, and every member keeps the greatest for a pair
-//!   of histories, so an operator overrules one by making a greater one.
+//!   of histories, so an operator overrules one by making a greater one. A proof is void if the member had
+//!   only missed the removal of the address at which it found the other history.
 //!
 //! A member that has paused or stopped serves no clients, but still takes part in Raft. The exception is a
 //! paused member whose peers serve, because they do not hear the cause. It must not give them a quorum.
@@ -26,7 +27,6 @@
 mod arbiter;
 mod decision;
 mod explanation;
-mod peer_links;
 mod profile;
 mod record;
 #[cfg(test)]
@@ -34,13 +34,14 @@ mod tests;
 
 use quorra_core::history::HistoryId;
 use quorra_core::identity::MemberId;
+use quorra_core::time::Instant;
 
 pub(crate) use self::arbiter::Arbiter;
 pub use self::arbiter::explain;
 pub use self::explanation::Explanation;
 pub(crate) use self::explanation::Outcome;
-pub(crate) use self::peer_links::PeerLinks;
-pub(crate) use self::profile::{Address, Announcement, Evidence, Profile};
+pub(crate) use self::profile::{Address, Announcement, Profile, Service};
+pub(crate) use self::record::Dispute;
 pub use self::record::{CorruptRecord, DISPUTES_MAX, Record};
 
 /// The stored state and the flags with which a member starts.
@@ -69,6 +70,15 @@ pub trait RecordStore {
     /// Replaces the stored record, without blocking. A member stops serving before its verdict is
     /// durable, and learns it again if it crashes in between.
     fn store(&mut self, record: &Record);
+}
+
+/// The state of a member's connections to its peers.
+pub(crate) struct Contacts {
+    /// This member and its connected peers.
+    pub(crate) running: Vec<MemberId>,
+    /// The latest time since which a quorum of the voters has been heard, if one is connected.
+    pub(crate) quorum_heard: Option<Instant>,
+    pub(crate) has_peer_secret: bool,
 }
 
 /// How an announcement has arrived.

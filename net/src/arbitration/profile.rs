@@ -3,7 +3,7 @@
 //! Version 0.4.0 reads a [`Profile`] from the network and from the disk, so its fields are fixed. Newer
 //! facts are in the [`Evidence`].
 
-use quorra_core::history::{HistoryId, Stage, Standing};
+use quorra_core::history::{DescentMarkers, HistoryId, Stage, Standing};
 use quorra_core::identity::{ClusterId, MemberId};
 use quorra_core::replica::Replica;
 use quorra_core::time::Duration;
@@ -73,20 +73,16 @@ pub(crate) struct Profile {
 }
 
 impl Profile {
-    /// Builds a profile from a `Standing` (a member's summary of its data), which is all that version 0.3.0
-    /// sends. The history ID is zero until the member knows its history.
+    /// A `Standing` is all that version 0.3.0 sends. The history ID is zero until the member knows it.
     pub(crate) fn of_standing(
         standing: Standing,
         cluster: ClusterId,
         member: MemberId,
         peer_urls: &[String],
     ) -> Self {
-        let id = match standing.stage {
-            Stage::Member { id: Some(id), .. } => id,
-            _ => HistoryId(0),
-        };
+        let id = if let Stage::Member { id, .. } = standing.stage { id } else { None };
         Self {
-            id,
+            id: id.unwrap_or(HistoryId(0)),
             standing,
             parent: None,
             cluster,
@@ -119,20 +115,15 @@ impl Profile {
             replica.is_loading_snapshot() || !state.is_unused() || replica.has_unapplied_writes();
         // A sole member may have been wiped. It claims the earliest start time, which matters to peers of
         // version 0.4.0: there, a new cluster yields to any older one.
-        let may_be_wiped = membership.members.len() == 1
-            && !profile.is_forced()
-            && !profile.standing.is_restored();
-        profile.past.root_began = may_be_wiped.then_some(0);
+        let began_with_data = profile.is_forced() || profile.standing.is_restored();
+        profile.past.root_began = (membership.members.len() == 1 && !began_with_data).then_some(0);
         profile.sanitize();
         profile
     }
 
     /// The history that generated the cluster key. A forced start keeps the key.
     pub(crate) fn root(&self) -> HistoryId {
-        match self.standing.stage {
-            Stage::Member { root, .. } => root.id(),
-            _ => self.id,
-        }
+        if let Stage::Member { root, .. } = self.standing.stage { root.id() } else { self.id }
     }
 
     pub(super) fn is_forced(&self) -> bool {
@@ -172,8 +163,8 @@ pub(crate) struct Listed {
 
 impl Listed {
     pub(super) fn new(id: MemberId, urls: &[String], has_started: bool, is_running: bool) -> Self {
-        let addresses = urls.iter().take(URLS_MAX).map(|url| Address::new(id, url));
-        Self { id, addresses: addresses.collect(), has_started, is_running }
+        let addresses = urls.iter().map(|url| Address::new(id, url)).collect();
+        Self { id, addresses, has_started, is_running }
     }
 }
 
@@ -184,47 +175,34 @@ pub(crate) struct Evidence {
     /// The removed members, and the inherited markers. Those that the sender has heard of in another history
     /// come first, so that they survive truncation.
     pub(crate) removed: Vec<MemberId>,
-    /// See [`State::descent_markers`](quorra_core::store::State::descent_markers).
-    pub(super) markers: (Vec<MemberId>, usize),
+    pub(super) markers: DescentMarkers,
     /// The number of v2 and v3 key writes.
     pub(super) writes: u64,
     pub(super) holds_keys: bool,
     /// See [`Record::successors`](super::Record::successors).
     pub(super) successors: Vec<Successor>,
-}
-
-impl Evidence {
-    /// Approximates the evidence for a sender of an earlier version, which sends only a profile.
-    pub(crate) fn of(profile: &Profile) -> Self {
-        let urls = std::slice::from_ref(&profile.peer_url);
-        Self {
-            members: vec![Listed::new(profile.member, urls, true, true)],
-            writes: u64::try_from(profile.standing.revision.saturating_sub(1)).unwrap_or(0),
-            holds_keys: profile.has_data,
-            ..Self::default()
-        }
-    }
+    /// The disputes that may rest on an outdated member list. Version 0.4.0 would adopt them for good.
+    pub(crate) unconfirmed: Vec<Dispute>,
 }
 
 /// What a member sends in each handshake, and to its own peers from time to time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Announcement {
     /// The sender's present time. Only differences count, so this version sends zero.
-    pub(super) sent: i64,
+    sent: i64,
     pub(crate) profile: Profile,
-    pub(super) disputes: Vec<Dispute>,
+    pub(crate) disputes: Vec<Dispute>,
     /// It is sent as a field of its own after the others, because version 0.4.0 has none.
     #[serde(skip)]
     pub(crate) evidence: Evidence,
 }
 
 impl Announcement {
-    /// Applies the limits.
+    /// Applies the limits, before it is sent and after it is received.
     pub(super) fn sanitize(&mut self) {
         self.disputes.truncate(DISPUTES_MAX);
         self.evidence.members.truncate(MEMBERS_MAX);
         self.evidence.removed.truncate(MEMBERS_MAX);
-        self.evidence.markers.0.truncate(MEMBERS_MAX);
         self.evidence.successors.truncate(DISPUTES_MAX);
         self.evidence.members.iter_mut().for_each(|it| it.addresses.truncate(URLS_MAX));
         self.disputes.iter_mut().for_each(|it| it.rival.sanitize());
@@ -244,7 +222,7 @@ impl Announcement {
 
     /// The IDs that the sender looks for among the removed members of another history.
     pub(super) fn ids(&self) -> impl Iterator<Item = MemberId> {
-        let markers = self.evidence.markers.0.iter().copied().chain([self.profile.id.marker()]);
+        let markers = self.evidence.markers.ids().chain([self.profile.id.marker()]);
         self.evidence.members.iter().map(|it| it.id).chain(markers)
     }
 
@@ -258,7 +236,15 @@ impl Announcement {
 }
 
 impl From<Profile> for Announcement {
+    /// Approximates the evidence, for a sender of an earlier version.
     fn from(profile: Profile) -> Self {
-        Self { sent: 0, evidence: Evidence::of(&profile), profile, disputes: Vec::new() }
+        let urls = std::slice::from_ref(&profile.peer_url);
+        let evidence = Evidence {
+            members: vec![Listed::new(profile.member, urls, true, true)],
+            writes: u64::try_from(profile.standing.revision.saturating_sub(1)).unwrap_or(0),
+            holds_keys: profile.has_data,
+            ..Evidence::default()
+        };
+        Self { sent: 0, evidence, profile, disputes: Vec::new() }
     }
 }

@@ -86,7 +86,7 @@ pub struct Record {
     /// The `--overrule-history` that has taken effect. A flag that is left on does so only once.
     pub(super) overruled: Option<HistoryId>,
     /// The last start had `--force-new-cluster`.
-    pub(super) had_force_flag: bool,
+    pub(crate) had_force_flag: bool,
     /// The member was restored, and has started without `--join-history`. Only a flag that is added
     /// afterwards confirms a history: one that was left on is about an earlier restore.
     pub(crate) awaits_confirmation: bool,
@@ -151,17 +151,13 @@ impl Record {
 
     /// Whether it has yielded, and only by guesses of version 0.4.0.
     pub(super) fn has_only_guessed(&self) -> bool {
-        let is_certain = |it: &Dispute| it.verdict.is_operators() || self.is_proved(it.rival.id);
-        self.has_yielded() && !self.disputes.iter().any(|it| it.is_lost() && is_certain(it))
+        let is_guess =
+            |it: &Dispute| !it.verdict.is_operators() && self.proof(it.rival.id).is_none();
+        self.has_yielded() && self.disputes.iter().filter(|it| it.is_lost()).all(is_guess)
     }
 
     pub(crate) fn has_yielded_to(&self, rival: HistoryId) -> bool {
         self.verdict(rival).is_some_and(|it| it.winner == rival)
-    }
-
-    /// Whether the last start had `--force-new-cluster`. None if it left no record.
-    pub(crate) fn had_force_flag(&self) -> Option<bool> {
-        self.history.map(|_| self.had_force_flag)
     }
 
     pub(super) fn verdict(&self, rival: HistoryId) -> Option<Verdict> {
@@ -181,26 +177,35 @@ impl Record {
         }
     }
 
-    pub(super) fn is_proved(&self, rival: HistoryId) -> bool {
-        self.successors.iter().any(|it| it.id == rival)
+    pub(super) fn proof(&self, rival: HistoryId) -> Option<&Successor> {
+        self.successors.iter().find(|it| it.id == rival)
     }
 
     /// Keeps the proof that `rival` was forced from this history, unless there is one already.
     pub(super) fn add_successor(&mut self, rival: &Profile, proof: Successor) {
         self.add(rival, Verdict { reason: Reason::Succeeded, winner: rival.id, is_related: true });
-        self.successors.extend((!self.is_proved(rival.id)).then_some(proof));
+        self.successors.extend(self.proof(rival.id).is_none().then_some(proof));
         self.successors.retain(|it| self.disputes.iter().any(|dispute| dispute.rival.id == it.id));
     }
 
     /// Forgets the verdicts that are outdated for this member and for a peer that serves. The member list
     /// alone is not enough, because a history that has yielded still commits a pending removal.
     pub(super) fn drop_outdated(&mut self, ours: &Announcement, peer: &Announcement) {
-        for proof in
-            self.successors.extract_if(.., |it| it.is_outdated(ours) && it.is_outdated(peer))
-        {
-            self.disputes
-                .retain(|it| it.rival.id != proof.id || it.verdict.reason != Reason::Succeeded);
+        let is_void = |it: &mut Successor| it.is_outdated(ours) && it.is_outdated(peer);
+        for Successor { id, .. } in self.successors.extract_if(.., is_void) {
+            self.disputes.retain(|it| it.rival.id != id || it.verdict.reason != Reason::Succeeded);
         }
+    }
+
+    /// Adds the verdicts to this member's announcement. `may_lag` says that it may have missed a removal.
+    pub(super) fn announce(&self, ours: &mut Announcement, may_lag: bool) {
+        let is_unconfirmed = |it: &Dispute| {
+            let proof = self.proof(it.rival.id).filter(|_| !it.verdict.is_operators());
+            proof.is_some_and(|proof| may_lag || proof.is_outdated(ours))
+        };
+        (ours.evidence.unconfirmed, ours.disputes) =
+            self.disputes.iter().cloned().partition(is_unconfirmed);
+        ours.evidence.successors.clone_from(&self.successors);
     }
 
     /// Keeps the operator's decision for this history. `offered` is the verdict that the rival holds.

@@ -33,7 +33,6 @@ fn side(key: &str, listed: &[u64], running: &[u64], writes: u64) -> Announcement
 fn forced(mut side: Announcement, id: u128, removed: &[u64]) -> Announcement {
     (side.profile.id, side.evidence.removed) =
         (HistoryId(id), removed.iter().copied().map(MemberId).collect());
-    side.evidence.markers = (side.evidence.members.iter().map(|it| it.id).collect(), 1);
     side
 }
 
@@ -86,19 +85,39 @@ fn only_an_ancestor_stops_and_only_for_a_response_at_a_listed_address() {
 }
 
 #[test]
-fn a_forced_history_stops_only_for_a_side_with_its_markers() {
-    let mut ancestor = forced(side("key", &[4, 6, 7], &[6, 7], 50), 1, &[1, 2]);
-    ancestor.evidence.markers = (vec![MemberId(100), MemberId(101)], 1);
-    ancestor.profile.parent = Some(ancestor.profile.root());
-    let other = |removed: &[u64]| forced(side("key", &[4], &[4], 5), 2, removed);
-    for markers in [&[100, 101][..], &[HistoryId(1).marker().0]] {
-        assert_eq!(meet(&ancestor, &other(markers)), [Stop(address(4)), Serve], "{markers:?}");
-    }
-    let mut sibling = other(&[100, 101]);
-    sibling.profile.parent = ancestor.profile.parent;
-    for unproved in [other(&[100, 102]), other(&[1, 2, 6]), sibling] {
-        assert_eq!(meet(&ancestor, &unproved), [Serve, Serve], "{unproved:?}");
-    }
+fn a_forced_history_stops_for_a_proved_descendant_and_pauses_an_unproved_one() {
+    let cluster = forced(side("key", &[4, 6, 7], &[6, 7], 50), 1, &[1, 2]);
+    let decisions = |member, removed: &[u64]| {
+        let other = forced(side("key", &[member], &[member], 5), 2, removed);
+        [decide(&cluster, &other, at(4)), decide(&other, &cluster, Route::Call(MemberId(4)))]
+    };
+    assert_eq!(decisions(4, &[HistoryId(1).marker().0]), [Stop(address(4)), Serve]);
+    assert_eq!(decisions(4, &[1, 2, 6]), [Stop(address(4)), Serve]);
+    assert_eq!(decisions(2, &[4, 6]), [Stop(address(4)), Serve]);
+    assert_eq!(decisions(4, &[1, 2]), [Serve, Pause(Cause::Quorum)]);
+    assert_eq!(decisions(2, &[1, 4]), [Serve, Serve]);
+
+    // Two siblings have given a new member the same ID.
+    let sibling = forced(side("key", &[2, 7], &[7, 2], 5), 2, &[1, 4]);
+    assert_eq!(meet(&cluster, &sibling), [Serve, Serve]);
+    assert_eq!(decide(&sibling, &cluster, Route::Call(MemberId(7))), Serve);
+}
+
+#[test]
+fn a_proof_is_hidden_from_the_previous_version_unless_the_member_list_is_current() {
+    let (rival, mut record) = (side("winner", &[1], &[1], 0).profile, Record::default());
+    let counts = |record: &Record, listed: &[u64], may_lag| {
+        let mut ours = side("key", listed, &[2], 0);
+        ours.profile.standing.applied = 10;
+        record.announce(&mut ours, may_lag);
+        (ours.disputes.len(), ours.evidence.unconfirmed.len())
+    };
+    record.add_successor(&rival, found(&rival));
+    assert_eq!(counts(&record, &[1, 2, 3], false), (1, 0));
+    assert_eq!(counts(&record, &[1, 2, 3], true), (0, 1));
+    assert_eq!(counts(&record, &[2, 3], false), (0, 1));
+    record.overrule(&side("key", &[2], &[2], 0).profile, &rival, None);
+    assert_eq!(counts(&record, &[2, 3], true), (1, 0));
 }
 
 #[test]

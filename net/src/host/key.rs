@@ -68,7 +68,7 @@ impl Host {
     /// Lets the arbiter decide, logs its news, and stops or resumes serving clients.
     pub(super) fn arbitrate(&mut self, now: Now) {
         self.update_standing(now);
-        self.arbiter.advance(now.monotonic, &self.replica, &mut self.links);
+        self.links.consult(now.monotonic, &mut self.arbiter, &self.replica);
         let (split, is_withdrawn) = (&mut self.statistics.split, self.arbiter.is_withdrawn());
         let explanations = self.arbiter.explanations(now.monotonic);
         for (id, it) in &explanations {

@@ -509,7 +509,7 @@ impl Host {
     }
 
     fn on_tick(&mut self, now: Now) {
-        if self.arbiter.is_due(now.monotonic) {
+        if now.monotonic >= self.arbiter.next_review {
             self.arbitrate(now);
         }
         self.step(now, replica::Input::Tick);

@@ -17,7 +17,6 @@
 //! - Messages from unauthenticated peers have no effect: see `belonging`.
 
 mod announcements;
-mod arbitration;
 mod attempt;
 mod backlog;
 mod belonging;

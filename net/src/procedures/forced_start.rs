@@ -98,7 +98,8 @@ impl ForcedStart {
     }
 
     fn is_left_on(&self) -> bool {
-        self.record.had_force_flag().unwrap_or(self.former.history != self.former.root)
+        let recorded = self.record.history().map(|_| self.record.had_force_flag);
+        recorded.unwrap_or(self.former.history != self.former.root)
     }
 
     async fn ask(&self, environment: &impl Environment) -> Vec<(&Member, Found)> {

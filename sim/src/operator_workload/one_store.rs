@@ -149,10 +149,14 @@ impl OperatorWorld {
         if Some(key) == theirs.state().cluster_key() {
             let has_removed =
                 ours.membership().members.keys().any(|it| theirs.membership().removed.contains(it));
-            return listed(ours, winner)
-                .filter(|id| has_removed || *id == theirs.id())
-                .filter(|_| self.availability.descends(other, own))
-                .map(|_| Promise::Lasting);
+            let is_replaced = listed(ours, winner)
+                .is_some_and(|id| has_removed || id == theirs.id())
+                && self.availability.descends(other, own);
+            let is_claimed = listed(theirs, loser) == Some(ours.id())
+                && self.runs_with_quorum(winner, |it| self.is_in_reach(winner, it));
+            return is_replaced
+                .then_some(Promise::Lasting)
+                .max(is_claimed.then_some(Promise::WhileHeard));
         }
         // The two have different cluster keys (shared secrets), so the loser cannot authenticate a connection
         // from the winner. It therefore cannot learn over that connection that the operator has used

@@ -2,7 +2,7 @@
 //! after a wipe or `--force-new-cluster`.
 
 use quorra_core::format::Level;
-use quorra_net::proto::MemberRemoveRequest;
+use quorra_net::proto::{MemberPromoteRequest, MemberRemoveRequest, MemberUpdateRequest};
 use quorra_sim::scenario::{Flag, Scenario};
 
 use crate::seconds;
@@ -242,6 +242,89 @@ fn a_forced_history_yields_to_a_descendant_that_knows_only_one_of_its_members() 
     }
 }
 
+#[test]
+fn a_member_that_is_forced_from_before_its_history_pauses_while_that_has_a_quorum() {
+    let mut s = Scenario::start(1);
+    s.put(0, "key", "first");
+    let copy = s.copy_directory(0);
+    force_once(&mut s, "cluster");
+    (1..3).for_each(|at| s.join(at));
+    (1..3).for_each(|at| s.expect(at, "key", "cluster"));
+    (1..3).for_each(|at| s.kill(at));
+    s.revert(copy);
+    force_once(&mut s, "sibling");
+    (1..3).for_each(|at| s.restart(at));
+    s.wait(seconds(10));
+    s.expect_unavailable(0);
+    (1..3).for_each(|at| s.expect(at, "key", "cluster"));
+    (1..3).for_each(|at| s.kill(at));
+    s.expect(0, "key", "sibling");
+}
+
+fn peer_url(at: usize) -> String {
+    format!("http://10.0.0.{at}:2380")
+}
+
+/// The ID under which the member on machine `by` lists machine `at`.
+fn listed_id(s: &Scenario, by: usize, at: usize) -> u64 {
+    let mut members = s.replica(by).expect("it runs").membership().members.values();
+    members.find(|it| it.peer_urls == [peer_url(at)]).expect("it is listed").id.0
+}
+
+/// Gives a member the peer URLs of these machines.
+fn set_peer_urls(s: &mut Scenario, at: usize, machines: &[usize]) {
+    let id = s.replica(at).expect("it runs").id().0;
+    let peer_urls = machines.iter().copied().map(peer_url).collect();
+    let update = MemberUpdateRequest { id, peer_urls };
+    s.call::<()>(at, "etcdserverpb.Cluster/MemberUpdate", &update).expect("it is updated");
+    s.wait(seconds(10));
+}
+
+#[test]
+fn a_forced_member_is_found_at_the_last_of_many_peer_urls() {
+    let mut s = Scenario::start(2);
+    s.join(7);
+    s.put(7, "key", "old");
+    set_peer_urls(&mut s, 7, &[3, 4, 5, 6, 7]);
+    [0, 1, 7].into_iter().for_each(|at| s.kill(at));
+    s.set(7, Flag::ForceNewCluster(true));
+    s.restart(7);
+    s.put(7, "key", "forced");
+    (0..2).for_each(|at| s.restart(at));
+    s.wait(seconds(30));
+    (0..2).for_each(|at| s.expect_unavailable(at));
+}
+
+#[test]
+fn a_wiped_member_stays_paused_although_its_other_peer_urls_time_out() {
+    let mut s = Scenario::start(1);
+    (1..3).for_each(|at| s.join(at));
+    s.put(0, "key", "value");
+    set_peer_urls(&mut s, 0, &[0, 6, 7]);
+    (6..8).for_each(|at| s.isolate(at));
+    s.wipe(0);
+    s.restart(0);
+    s.wait(seconds(20));
+    for _ in 0..30 {
+        assert!(s.try_put(0, "key", "wiped").is_err());
+        s.wait(seconds(1));
+    }
+}
+
+#[test]
+fn a_power_cut_after_a_removal_does_not_let_the_removed_host_stop_the_cluster() {
+    let mut s = Scenario::start(3);
+    s.put(0, "key", "value");
+    s.kill(2);
+    s.retire(&[2]);
+    s.wait(seconds(1));
+    (0..2).for_each(|at| s.power_off(at));
+    force_removed_host(&mut s);
+    (0..2).for_each(|at| s.restart(at));
+    s.wait(seconds(10));
+    (0..2).for_each(|at| s.expect(at, "key", "value"));
+}
+
 /// Of five members, m1 and m2 are stopped, and the others remove m2.
 fn removed_while_stopped() -> Scenario {
     let mut s = Scenario::new(5);
@@ -299,6 +382,50 @@ fn a_learner_that_replays_an_old_member_list_stops_nobody_for_a_removed_host() {
         s.replica(5).map(|it| it.state().revision()),
         s.replica(0).map(|it| it.state().revision())
     );
+}
+
+#[test]
+fn a_removed_host_that_is_forced_does_not_remove_a_learner_that_catches_up() {
+    for is_interrupted in [false, true] {
+        let mut s = Scenario::start(1);
+        (0..400).for_each(|_| _ = s.put(0, "key", &"x".repeat(10_000)));
+        (1..3).for_each(|at| s.join(at));
+        s.add_learner(3);
+        s.put(0, "key", "value");
+        let [host, learner] = [0, 3].map(|at| listed_id(&s, 0, at));
+        s.kill(0);
+        s.wait(seconds(10));
+        let removal = MemberRemoveRequest { id: host };
+        s.call::<()>(1, "etcdserverpb.Cluster/MemberRemove", &removal).expect("it is removed");
+        s.isolate(0);
+        force_once(&mut s, "forced");
+        s.heal();
+        s.cut(0, 3);
+        s.set(3, Flag::Existing);
+        (1..3).for_each(|at| s.set_round_trip(3, at, seconds(1) / 5));
+        s.restart(3);
+        s.until("m3 lists only m0", |s| {
+            s.replica(3)
+                .is_some_and(|it| it.membership().members.len() == 1 && it.state().revision() > 1)
+        });
+        s.heal();
+        (1..3).for_each(|at| s.cut(3, at));
+        s.wait(seconds(10));
+        assert!(s.replica(3).is_some(), "m3 has exited");
+        if is_interrupted {
+            // After a restart it no longer knows its leader's history, and exits as etcd does.
+            s.restart(3);
+            s.wait(seconds(10));
+            s.kill(0);
+            s.restart(3);
+        }
+        s.heal();
+        let promotion = MemberPromoteRequest { id: learner };
+        s.wait(seconds(20));
+        s.call::<()>(1, "etcdserverpb.Cluster/MemberPromote", &promotion)
+            .expect("it has caught up");
+        s.expect(3, "key", "value");
+    }
 }
 
 #[test]

@@ -7,41 +7,36 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use super::State;
+use crate::history::{DescentMarkers, MARKERS_MAX};
 use crate::identity::MemberId;
 use crate::raft::Index;
 use crate::store::fork_marker;
 
-/// The limit on the markers of forced starts or terms in a proof, which must fit in a peer handshake.
-const MARKERS_MAX: usize = 32;
-
 impl State {
-    /// The markers of a forced history, and how many of them a history can have without descending from it.
+    /// The markers that only the descendants of this forced history have inherited.
     ///
     /// They take the place of [`HistoryId::marker`](crate::history::HistoryId::marker), which versions before
     /// 0.5.0 did not store. There are none if that one is stored.
     #[must_use]
-    pub fn descent_markers(&self) -> (Vec<MemberId>, usize) {
+    pub fn descent_markers(&self) -> DescentMarkers {
         let membership = self.membership();
         if self.history().is_none_or(|it| membership.removed.contains(&it.id.marker())) {
-            return (Vec::new(), 0);
+            return DescentMarkers::default();
         }
         let fork = self.metadata.lineage.filter(|it| it.forced.is_some()).map(|it| it.parent.index);
         // Below level 3, one of these markers is this history's own, and the others are its ancestors'.
         let starts =
             Vec::from_iter(fork_marker::below_level_three(membership).take(MARKERS_MAX + 1));
-        if let (None, count @ 1..=MARKERS_MAX) = (fork, starts.len()) {
-            return (starts, count - 1);
+        if let (None, required @ 1..=MARKERS_MAX) = (fork, starts.len()) {
+            return DescentMarkers { ids: starts, required };
         }
         // Skip the term of the forced start, which two copies of one directory begin with the same command. A
         // command of any later term carries the time and the process that proposed it.
         let terms = fork.into_iter().flat_map(|index| self.term_marks().ids_after(index).skip(1));
         let terms = Vec::from_iter(terms);
         // A descendant lacks the newer terms, and may have forgotten the older ones.
-        let sample = terms.iter().step_by(terms.len().div_ceil(MARKERS_MAX / 2).max(1));
-        // This history has added all members but its first, so a proof takes two of them. One term is enough,
-        // so each is listed twice.
-        let markers = sample.flat_map(|id| [*id; 2]).chain(membership.members.keys().copied());
-        (markers.collect(), 1)
+        let sample = terms.iter().step_by(terms.len().div_ceil(MARKERS_MAX).max(1));
+        DescentMarkers { ids: sample.copied().collect(), required: 1 }
     }
 
     /// The IDs of all removed members and markers, with those in `wanted` first. The marker of a term is only
@@ -116,12 +111,9 @@ mod tests {
     }
 
     fn proves_descent(level: Level, child: &[u64], ancestor: &[u64]) -> bool {
-        let (markers, inconclusive) = forced_by_old_version(level, ancestor).descent_markers();
-        let (child, wanted) =
-            (forced_by_old_version(level, child), markers.iter().copied().collect());
-        let members = child.membership().members.keys().copied();
-        let inherited = BTreeSet::from_iter(child.removed_and_markers(&wanted).chain(members));
-        markers.iter().filter(|it| inherited.contains(it)).count() > inconclusive
+        let markers = forced_by_old_version(level, ancestor).descent_markers();
+        let (child, wanted) = (forced_by_old_version(level, child), markers.ids().collect());
+        markers.prove(&Vec::from_iter(child.removed_and_markers(&wanted)))
     }
 
     #[test]

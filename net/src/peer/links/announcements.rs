@@ -15,17 +15,19 @@ use std::collections::VecDeque;
 
 use bytes::BytesMut;
 use quorra_core::codec::DecodeError;
-use quorra_core::history::{HistoryId, Standing};
+use quorra_core::history::{Conflict, HistoryId, Standing};
 use quorra_core::identity::{ClusterId, MemberId};
 use quorra_core::peer_key::Proof;
-use quorra_core::replica::Message;
+use quorra_core::replica::{Message, Replica};
 use quorra_core::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
 use super::Links;
 use super::attempt::Attempt;
 use super::channel::Role;
-use crate::arbitration::{Announcement, Encounter, Evidence, Profile, Route};
+use crate::arbitration::{
+    Announcement, Arbiter, Contacts, Dispute, Encounter, Profile, Route, Service,
+};
 use crate::machine::ConnectionId;
 use crate::peer::codes::message::ANNOUNCEMENT;
 use crate::peer::control::{self, Fields};
@@ -35,6 +37,7 @@ use crate::peer::handshake::{Hello, Lane};
 /// How soon a peer of another history is dialed again. It is short, because deciding between two histories
 /// takes up to three handshakes.
 const REDIAL_TIME: Duration = Duration::from_millis(400);
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(2);
 /// A proof covers one of these labels, so that a response's proof cannot be replayed in a hello.
 const CALL: &[u8] = b"announcement of a caller";
 const RESPONSE: &[u8] = b"announcement";
@@ -51,6 +54,10 @@ pub(super) struct Announcements {
     own: Vec<u8>,
     history: Option<HistoryId>,
     has_yielded: bool,
+    /// The parts of the last announcement whose change the peers must learn at once.
+    decisions: Option<(Service, Vec<Dispute>, Vec<Dispute>)>,
+    next: Instant,
+    /// While this is set, the member neither votes nor acknowledges entries, and cannot stay the leader.
     abstains: bool,
     received: VecDeque<Encounter>,
 }
@@ -66,27 +73,43 @@ pub(super) enum Announced {
 }
 
 impl Links {
-    /// Sets what the next handshakes say.
-    pub(crate) fn set_announcement(
-        &mut self,
-        now: Instant,
-        announcement: &Announcement,
-        has_yielded: bool,
-    ) {
+    /// Passes the received announcements to the arbiter, and acts on its decision.
+    pub(crate) fn consult(&mut self, now: Instant, arbiter: &mut Arbiter, replica: &Replica) {
+        while let Some(encounter) = self.announcements.received.pop_front() {
+            self.review_restore(now, &encounter, replica, now.since(arbiter.started));
+            arbiter.remember(now, encounter);
+        }
+        let connected = self.peers.iter().filter(|(_, peer)| peer.up).map(|(id, _)| *id);
+        let contacts = Contacts {
+            running: connected.chain([self.me]).collect(),
+            quorum_heard: self.quorum_heard(now),
+            has_peer_secret: self.keys.is_given(),
+        };
+        let announcement = arbiter.advance(now, replica, &contacts);
+        self.announcements.abstains = arbiter.abstains();
+        if announcement.profile.standing.is_final() {
+            self.announce(now, announcement);
+        }
+    }
+
+    /// Sets what the next handshakes say, and sends it to the connected peers if that is due.
+    fn announce(&mut self, now: Instant, announcement: Announcement) {
         let mut content = BytesMut::new();
-        control::put(&mut content, &(announcement, &announcement.evidence));
+        control::put(&mut content, &(&announcement, &announcement.evidence));
+        let Announcement { profile, disputes, evidence, .. } = announcement;
         self.announcements.own = content.into();
-        self.announcements.has_yielded = has_yielded;
-        if self.announcements.history.replace(announcement.profile.id).is_none() {
+        self.announcements.has_yielded = profile.service == Service::Yielded;
+        if self.announcements.history.replace(profile.id).is_none() {
             // These connections were opened before this member knew its history. The peers must learn it
             // before they get any further message on them.
             self.announce_on(now, &[Lane::Entries, Lane::Bulk]);
         }
-    }
-
-    /// Sends this member's announcement to the connected peers.
-    pub(crate) fn announce(&mut self, now: Instant) {
-        self.announce_on(now, &[Lane::Control]);
+        let decisions = Some((profile.service, disputes, evidence.unconfirmed));
+        if decisions != self.announcements.decisions || now >= self.announcements.next {
+            self.announcements.decisions = decisions;
+            self.announcements.next = now.next_period(ANNOUNCE_INTERVAL);
+            self.announce_on(now, &[Lane::Control]);
+        }
     }
 
     fn announce_on(&mut self, now: Instant, lanes: &[Lane]) {
@@ -103,23 +126,9 @@ impl Links {
         !self.announcements.received.is_empty()
     }
 
-    pub(crate) fn next_encounter(&mut self) -> Option<Encounter> {
-        self.announcements.received.pop_front()
-    }
-
     /// The caller on this connection has shown a valid peer certificate.
     pub(crate) fn certify(&mut self, connection: ConnectionId) {
         self.connections.entry(connection).and_modify(|it| it.is_certified = true);
-    }
-
-    /// Whether `id` is this member or a connected peer.
-    pub(crate) fn is_running(&self, id: MemberId) -> bool {
-        id == self.me || self.peers.get(&id).is_some_and(|peer| peer.up)
-    }
-
-    /// Whether the operator has given a peer secret.
-    pub(crate) fn has_secret(&self) -> bool {
-        self.keys.is_given()
     }
 
     /// Notes, on the announcement just received from `by`, that the sender's history has removed this member.
@@ -135,7 +144,7 @@ impl Links {
 
     /// When this member last had contact with a quorum: each voter of some quorum has been heard from at that
     /// time or since. None if no quorum is connected.
-    pub(crate) fn quorum_heard(&self, now: Instant) -> Option<Instant> {
+    fn quorum_heard(&self, now: Instant) -> Option<Instant> {
         let voters = self.membership.members.values().filter(|it| !it.is_learner);
         let heard = |id: MemberId| {
             let peer = self.peers.get(&id).filter(|peer| peer.up)?;
@@ -157,11 +166,6 @@ impl Links {
         self.announcements.has_yielded && self.announced(connection) == Announced::Nothing
     }
 
-    /// While this is set, the member neither votes nor acknowledges entries, and cannot stay the leader.
-    pub(crate) fn abstain(&mut self, abstains: bool) {
-        self.announcements.abstains = abstains;
-    }
-
     pub(super) fn ignores(&self, message: &Message) -> bool {
         self.announcements.abstains && matches!(message, Message::Raft(_))
     }
@@ -169,7 +173,10 @@ impl Links {
     /// Whether to act on a removal that is reported on this connection. A removal by another history
     /// (`--force-new-cluster`) applies only if this member's history has yielded.
     pub(super) fn accepts_removal(&self, connection: ConnectionId) -> bool {
-        self.announcements.has_yielded || self.announced(connection) != Announced::Other
+        // A member that still catches up knows no history of its own, but it knows that of its leader.
+        let is_other = self.announced(connection) == Announced::Other
+            || self.conflict(connection) == Some(Conflict::Forked);
+        self.announcements.has_yielded || !is_other
     }
 
     pub(super) fn announced(&self, connection: ConnectionId) -> Announced {
@@ -188,6 +195,20 @@ impl Links {
             && let Attempt::Waiting(until) = &mut outgoing.state
         {
             *until = (now + REDIAL_TIME).min(*until);
+        }
+    }
+
+    /// Keeps dialing the URL at which a member with the peer's ID has refused for its history. A timeout at
+    /// another of its URLs would outlast the pause that these handshakes sustain. The other lanes still try
+    /// each URL, in case the real peer runs at another one.
+    pub(super) fn keep_url(&mut self, id: MemberId, lane: Lane) {
+        if lane == Lane::Control
+            && let Some(peer) = self.peers.get_mut(&id).filter(|it| it.incoming.is_empty())
+            && let Some(outgoing) = peer.outgoing.get_mut(&lane)
+        {
+            // The count of failures selects the URL.
+            let others = (peer.urls.len() + peer.claimed_urls.len()).saturating_sub(1);
+            outgoing.failures = outgoing.failures.saturating_add(others as u32);
         }
     }
 
@@ -308,7 +329,8 @@ impl Links {
         let mut fields = Fields(&sealed.content);
         let mut announcement = fields.take::<Announcement>().ok();
         if let Some(it) = &mut announcement {
-            it.evidence = fields.take().unwrap_or_else(|_| Evidence::of(&it.profile));
+            it.evidence =
+                fields.take().unwrap_or_else(|_| Announcement::from(it.profile.clone()).evidence);
         }
         let histories =
             announcement.as_ref().map(|it| it.profile.id).zip(self.announcements.history);

@@ -301,6 +301,7 @@ impl Links {
                     self.report_standing(connection, id, theirs);
                 }
             }
+            self.keep_url(id, lane);
             return self.leave_other_history(now, id, connection);
         }
         peer.foreign = None;

@@ -217,7 +217,7 @@ impl Links {
     /// That history must have had a quorum during this member's `uptime`, which a leftover host that was not
     /// restored cannot have. If this member has already run in that history, the restore is newer than the
     /// history, which is then rejected.
-    pub(crate) fn review_restore(
+    pub(super) fn review_restore(
         &mut self,
         now: Instant,
         it: &Encounter,

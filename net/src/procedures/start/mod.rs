@@ -142,7 +142,9 @@ pub async fn start<D: Directory, P: Process<D>>(
     // An earlier forced start may have crashed after its entries were durable, but before it updated
     // `history`.
     let is_forced = step == Step::Force || facts.record.predates_forced_start(&replica);
-    if facts.is_removed && (is_forced || is_first) {
+    // A member that has not caught up may have believed a host that was itself removed, and then forced. It
+    // serves nothing until its own cluster accepts it, so it can wait for a new report.
+    if facts.is_removed && (is_forced || is_first || !replica.has_joined()) {
         directory.records().remove(RecordFile::Removed).map_err(P::Error::from)?;
     }
     // Writing the file `history` now reserves disk space for a later verdict. A failure is tolerated, because
