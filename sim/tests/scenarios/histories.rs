@@ -300,12 +300,12 @@ fn a_wiped_member_stays_paused_although_its_other_peer_urls_time_out() {
     let mut s = Scenario::start(1);
     (1..3).for_each(|at| s.join(at));
     s.put(0, "key", "value");
-    set_peer_urls(&mut s, 0, &[0, 6, 7]);
-    (6..8).for_each(|at| s.isolate(at));
+    set_peer_urls(&mut s, 0, &[0, 3, 4, 5, 6, 7]);
+    (3..8).for_each(|at| s.isolate(at));
     s.wipe(0);
     s.restart(0);
-    s.wait(seconds(20));
-    for _ in 0..30 {
+    s.wait(seconds(40));
+    for _ in 0..60 {
         assert!(s.try_put(0, "key", "wiped").is_err());
         s.wait(seconds(1));
     }
@@ -397,19 +397,14 @@ fn a_removed_host_that_is_forced_does_not_remove_a_learner_that_catches_up() {
         s.wait(seconds(10));
         let removal = MemberRemoveRequest { id: host };
         s.call::<()>(1, "etcdserverpb.Cluster/MemberRemove", &removal).expect("it is removed");
-        s.isolate(0);
-        force_once(&mut s, "forced");
-        s.heal();
-        s.cut(0, 3);
-        s.set(3, Flag::Existing);
         (1..3).for_each(|at| s.set_round_trip(3, at, seconds(1) / 5));
         s.restart(3);
         s.until("m3 lists only m0", |s| {
             s.replica(3)
                 .is_some_and(|it| it.membership().members.len() == 1 && it.state().revision() > 1)
         });
-        s.heal();
-        (1..3).for_each(|at| s.cut(3, at));
+        (1..3).for_each(|at| [0, 3].into_iter().for_each(|other| s.cut(at, other)));
+        force_once(&mut s, "forced");
         s.wait(seconds(10));
         assert!(s.replica(3).is_some(), "m3 has exited");
         if is_interrupted {
