@@ -18,7 +18,7 @@ pub(super) enum Decision {
 /// Why a member pauses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cause {
-    /// The other history regards this side's members as its own, and has a quorum.
+    /// The other history regards a member of this side as its own, and has a quorum.
     Quorum,
     /// Like `Quorum`, but instead both began empty, and this side has fewer writes.
     FewerWrites,
@@ -30,13 +30,13 @@ pub(super) enum Cause {
 
 pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -> Decision {
     let (own, other) = (&ours.profile, &theirs.profile);
+    let at = if let Route::Address(at) = route { ours.listed_at(at).map(|_| at) } else { None };
+    let is_peer = at.is_some_and(|at| at.0 == other.member);
     let has_yielded_to_us = theirs.verdict(own.id).is_some_and(|it| it.winner == own.id);
+    let is_successor = was_forced_from(theirs, ours) && !has_yielded_to_us;
     // Being forced from this history is not enough: an old copy of the data may just have got a member's
     // address. The other side must be that very member, or have removed one of the current members.
-    if let Route::Address(at) = route
-        && (at.0 == other.member || has_removed_any(theirs, ours))
-        && (was_forced_from(theirs, ours) && !has_yielded_to_us && ours.listed_at(at).is_some())
-    {
+    if let Some(at) = at.filter(|_| is_successor && (is_peer || has_removed_any(theirs, ours))) {
         return Decision::Stop(at);
     }
     let cause = if other.service == Service::Yielded {
@@ -44,11 +44,11 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
     } else if own.cluster != other.cluster {
         awaits_initial_member(ours, theirs, route).then_some(Cause::KeysOnInitialMember)
     } else if own.root() == other.root() {
-        // A history that was forced on a copy of a member's data still lists that member, so its list proves
-        // nothing. Only by dialing this member does the other side show that it regards it as its own.
-        let is_claimed = route == Route::Call(own.member) && other.quorum.is_some();
+        // Member lists prove nothing here, because a drill on a copy of the data has the same member ID. Either
+        // a successor dials this member, or a peer's host was forced into a history that this one did not replace.
+        let is_dialed = route == Route::Call(own.member) && is_successor;
         let is_replaced = was_forced_from(ours, theirs) || has_removed_any(ours, theirs);
-        (is_claimed && !is_replaced).then_some(Cause::Quorum)
+        other.quorum.filter(|_| is_dialed || is_peer && !is_replaced).map(|_| Cause::Quorum)
     } else {
         let is_counted = route == Route::Call(own.member) || counts(theirs, ours);
         let is_mutual = counts(ours, theirs) && claim(ours, theirs).is_some();

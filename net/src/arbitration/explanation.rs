@@ -129,7 +129,7 @@ impl Explanation {
 fn reason(record: &Record, rival: &Profile, cause: Option<Cause>) -> &'static str {
     let is_overruled = record.verdict(rival.id).is_some_and(|it| it.is_operators());
     match cause {
-        Some(Cause::Quorum) => "The other history has a quorum, and counts this side as its own.",
+        Some(Cause::Quorum) => "The other history has a quorum, and claims a member of this side.",
         Some(Cause::FewerWrites) => "Both began empty, and this side has fewer writes.",
         Some(Cause::KeysOnInitialMember) => {
             "This cluster is unused, and one of its initial members holds keys."

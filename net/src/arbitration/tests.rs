@@ -85,7 +85,7 @@ fn only_an_ancestor_stops_and_only_for_a_response_at_a_listed_address() {
 }
 
 #[test]
-fn a_forced_history_stops_for_a_proved_descendant_and_pauses_an_unproved_one() {
+fn a_forced_history_stops_for_a_proved_descendant_and_pauses_for_an_unproved_one() {
     let cluster = forced(side("key", &[4, 6, 7], &[6, 7], 50), 1, &[1, 2]);
     let decisions = |member, removed: &[u64]| {
         let other = forced(side("key", &[member], &[member], 5), 2, removed);
@@ -94,8 +94,11 @@ fn a_forced_history_stops_for_a_proved_descendant_and_pauses_an_unproved_one() {
     assert_eq!(decisions(4, &[HistoryId(1).marker().0]), [Stop(address(4)), Serve]);
     assert_eq!(decisions(4, &[1, 2, 6]), [Stop(address(4)), Serve]);
     assert_eq!(decisions(2, &[4, 6]), [Stop(address(4)), Serve]);
-    assert_eq!(decisions(4, &[1, 2]), [Serve, Pause(Cause::Quorum)]);
+    assert_eq!(decisions(4, &[1, 2]), [Pause(Cause::Quorum), Serve]);
     assert_eq!(decisions(2, &[1, 4]), [Serve, Serve]);
+
+    let without_quorum = forced(side("key", &[4, 8, 9], &[4], 5), 2, &[1, 2]);
+    assert_eq!(decide(&cluster, &without_quorum, at(4)), Serve);
 
     // Two siblings have given a new member the same ID.
     let sibling = forced(side("key", &[2, 7], &[7, 2], 5), 2, &[1, 4]);

@@ -8,7 +8,8 @@
 //! The manual allows a pause only if another cluster has just been running, and one of these holds:
 //!
 //! - The other cluster has the same cluster ID, lists or has removed a member of this cluster, and has a
-//!   quorum. Then this cluster is made of wiped or restored hosts, or one of two quorums has to pause.
+//!   quorum. Then this cluster is made of wiped or restored hosts, the operator has forced an old copy of one
+//!   of its members, or one of two quorums has to pause.
 //! - The same, but instead of a quorum the other cluster has more writes, and both began empty.
 //! - This cluster has never been written to, and the other cluster has keys.
 
@@ -106,7 +107,13 @@ impl OperatorWorld {
         let list = theirs.membership();
         let has_more =
             began_empty(ours) && began_empty(theirs) && theirs.key_writes() > ours.key_writes();
-        self.side_of(at).any(|(_, id)| list.members.contains_key(&id) || list.removed.contains(&id))
-            && (has_more || self.runs_with_quorum(rival, |_| true))
+        let histories = self.services[at].history.zip(self.services[rival].history);
+        let is_forced_peer = ours.state().cluster_key() == theirs.state().cluster_key()
+            && ours.membership().members.contains_key(&theirs.id())
+            && histories.is_some_and(|(own, other)| !self.availability.descends(own, other));
+        let is_counted = self
+            .side_of(at)
+            .any(|(_, id)| list.members.contains_key(&id) || list.removed.contains(&id));
+        (is_counted || is_forced_peer) && (has_more || self.runs_with_quorum(rival, |_| true))
     }
 }

@@ -152,7 +152,8 @@ impl OperatorWorld {
             let is_replaced = listed(ours, winner)
                 .is_some_and(|id| has_removed || id == theirs.id())
                 && self.availability.descends(other, own);
-            let is_claimed = listed(theirs, loser) == Some(ours.id())
+            let is_claimed = listed(ours, winner) == Some(theirs.id())
+                && !self.availability.descends(own, other)
                 && self.runs_with_quorum(winner, |it| self.is_in_reach(winner, it));
             return is_replaced
                 .then_some(Promise::Lasting)

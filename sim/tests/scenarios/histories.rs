@@ -243,7 +243,7 @@ fn a_forced_history_yields_to_a_descendant_that_knows_only_one_of_its_members() 
 }
 
 #[test]
-fn a_member_that_is_forced_from_before_its_history_pauses_while_that_has_a_quorum() {
+fn a_cluster_pauses_while_it_hears_a_member_that_was_forced_from_before_its_history() {
     let mut s = Scenario::start(1);
     s.put(0, "key", "first");
     let copy = s.copy_directory(0);
@@ -253,12 +253,30 @@ fn a_member_that_is_forced_from_before_its_history_pauses_while_that_has_a_quoru
     (1..3).for_each(|at| s.kill(at));
     s.revert(copy);
     force_once(&mut s, "sibling");
+    (3..5).for_each(|at| s.join(at));
     (1..3).for_each(|at| s.restart(at));
     s.wait(seconds(10));
-    s.expect_unavailable(0);
+    (1..3).for_each(|at| s.expect_unavailable(at));
+    [0, 3, 4].into_iter().for_each(|at| s.expect(at, "key", "sibling"));
+    [0, 3, 4].into_iter().for_each(|at| s.kill(at));
     (1..3).for_each(|at| s.expect(at, "key", "cluster"));
-    (1..3).for_each(|at| s.kill(at));
-    s.expect(0, "key", "sibling");
+}
+
+#[test]
+fn an_old_copy_that_is_not_forced_again_pauses_none_of_its_successors() {
+    for earlier_starts in 0..2 {
+        let mut s = Scenario::start(1);
+        s.put(0, "key", "old");
+        (0..earlier_starts).for_each(|_| force_once(&mut s, "old"));
+        let copy = s.copy_directory(0);
+        (0..2).for_each(|_| force_once(&mut s, "cluster"));
+        (1..3).for_each(|at| s.join(at));
+        s.revert(copy);
+        s.restart(0);
+        s.wait(seconds(10));
+        (1..3).for_each(|at| s.expect(at, "key", "cluster"));
+        s.expect_unavailable(0);
+    }
 }
 
 fn peer_url(at: usize) -> String {

@@ -143,8 +143,9 @@ pub async fn start<D: Directory, P: Process<D>>(
     // `history`.
     let is_forced = step == Step::Force || facts.record.predates_forced_start(&replica);
     // A member that has not caught up may have believed a host that was itself removed, and then forced. It
-    // serves nothing until its own cluster accepts it, so it can wait for a new report.
-    if facts.is_removed && (is_forced || is_first || !replica.has_joined()) {
+    // serves nothing until its own cluster accepts it, so it can ask the members that it knows again.
+    let asks_again = !replica.has_joined() && !replica.membership().members.is_empty();
+    if facts.is_removed && (is_forced || is_first || asks_again) {
         directory.records().remove(RecordFile::Removed).map_err(P::Error::from)?;
     }
     // Writing the file `history` now reserves disk space for a later verdict. A failure is tolerated, because
