@@ -31,7 +31,9 @@ pub(super) enum Cause {
 pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -> Decision {
     let (own, other) = (&ours.profile, &theirs.profile);
     let at = if let Route::Address(at) = route { ours.listed_at(at).map(|_| at) } else { None };
-    let is_peer = at.is_some_and(|at| at.0 == other.member);
+    let listed = at.and_then(|at| ours.listed_at(at));
+    let is_peer = listed.is_some_and(|it| it.id == other.member);
+    let is_dialed = route == Route::Call(own.member);
     let has_yielded_to_us = theirs.verdict(own.id).is_some_and(|it| it.winner == own.id);
     let is_successor = was_forced_from(theirs, ours) && !has_yielded_to_us;
     // Being forced from this history is not enough: an old copy of the data may just have got a member's
@@ -42,19 +44,26 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
     let cause = if other.service == Service::Yielded {
         None
     } else if own.cluster != other.cluster {
-        awaits_initial_member(ours, theirs, route).then_some(Cause::KeysOnInitialMember)
+        let is_unused = began_empty(ours) && !own.has_data && ours.evidence.writes == 0;
+        let has_keys = listed.is_some_and(|it| !it.has_started) && theirs.evidence.holds_keys;
+        (is_unused && has_initial_members(ours) && has_keys).then_some(Cause::KeysOnInitialMember)
     } else if own.root() == other.root() {
-        // Member lists prove nothing here, because a drill on a copy of the data has the same member ID. Either
-        // a successor dials this member, or a peer's host was forced into a history that this one did not replace.
-        let is_dialed = route == Route::Call(own.member) && is_successor;
+        // A drill on a copy has a member's ID too, so only a host at that member's address is in dispute.
+        let gives_way = is_dialed && (is_successor || !prevails(ours, theirs))
+            || is_peer && other.service == Service::Serving && prevails(theirs, ours);
         let is_replaced = was_forced_from(ours, theirs) || has_removed_any(ours, theirs);
-        other.quorum.filter(|_| is_dialed || is_peer && !is_replaced).map(|_| Cause::Quorum)
+        (gives_way && !is_replaced && other.quorum.is_some()).then_some(Cause::Quorum)
     } else {
-        let is_counted = route == Route::Call(own.member) || counts(theirs, ours);
+        let is_counted = is_dialed || counts(theirs, ours);
         let is_mutual = counts(ours, theirs) && claim(ours, theirs).is_some();
         claim(theirs, ours).filter(|_| is_counted && !(is_mutual && outranks(ours, theirs)))
     };
     cause.map_or(Decision::Serve, Decision::Pause)
+}
+
+/// Without a proof of descent, a lone host with no more writes than its cluster is a leftover, as in etcd.
+fn prevails(host: &Announcement, cluster: &Announcement) -> bool {
+    host.profile.voters > 1 || host.evidence.writes > cluster.evidence.writes
 }
 
 /// Whether `child` provably was forced from `parent`, once or repeatedly. Only a forced start keeps the key.
@@ -100,14 +109,6 @@ fn outranks(one: &Announcement, other: &Announcement) -> bool {
         (has_removed_running(side, rival), size, side.profile.id)
     };
     rank(one, other) > rank(other, one)
-}
-
-fn awaits_initial_member(ours: &Announcement, theirs: &Announcement, route: Route) -> bool {
-    let Route::Address(at) = route else { return false };
-    let is_unused = began_empty(ours) && !ours.profile.has_data && ours.evidence.writes == 0;
-    let is_awaited =
-        has_initial_members(ours) && ours.listed_at(at).is_some_and(|it| !it.has_started);
-    is_unused && is_awaited && theirs.evidence.holds_keys
 }
 
 fn began_empty(side: &Announcement) -> bool {

@@ -60,8 +60,7 @@ pub struct Settings {
     pub overrule: Option<HistoryId>,
     /// `--join-history`, by which an operator allows a restored member to join that history.
     pub join: Option<HistoryId>,
-    /// The member bootstraps alone although it may have been wiped, so it listens for callers before it
-    /// serves.
+    /// The member bootstraps alone but may have been wiped, so it listens for callers before it serves.
     pub may_be_wiped: bool,
 }
 

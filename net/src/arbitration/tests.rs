@@ -88,7 +88,7 @@ fn only_an_ancestor_stops_and_only_for_a_response_at_a_listed_address() {
 fn a_forced_history_stops_for_a_proved_descendant_and_pauses_for_an_unproved_one() {
     let cluster = forced(side("key", &[4, 6, 7], &[6, 7], 50), 1, &[1, 2]);
     let decisions = |member, removed: &[u64]| {
-        let other = forced(side("key", &[member], &[member], 5), 2, removed);
+        let other = forced(side("key", &[member], &[member], 51), 2, removed);
         [decide(&cluster, &other, at(4)), decide(&other, &cluster, Route::Call(MemberId(4)))]
     };
     assert_eq!(decisions(4, &[HistoryId(1).marker().0]), [Stop(address(4)), Serve]);
@@ -97,6 +97,15 @@ fn a_forced_history_stops_for_a_proved_descendant_and_pauses_for_an_unproved_one
     assert_eq!(decisions(4, &[1, 2]), [Pause(Cause::Quorum), Serve]);
     assert_eq!(decisions(2, &[1, 4]), [Serve, Serve]);
 
+    for (members, expected) in
+        [(&[4][..], [Serve, Pause(Cause::Quorum)]), (&[4, 8], [Pause(Cause::Quorum), Serve])]
+    {
+        let mut other = forced(side("key", members, members, 50), 2, &[1, 2]);
+        let call = Route::Call(MemberId(4));
+        assert_eq!([decide(&cluster, &other, at(4)), decide(&other, &cluster, call)], expected);
+        other.profile.service = Service::Suspended;
+        assert_eq!(decide(&cluster, &other, at(4)), Serve);
+    }
     let without_quorum = forced(side("key", &[4, 8, 9], &[4], 5), 2, &[1, 2]);
     assert_eq!(decide(&cluster, &without_quorum, at(4)), Serve);
 

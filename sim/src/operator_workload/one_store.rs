@@ -154,6 +154,7 @@ impl OperatorWorld {
                 && self.availability.descends(other, own);
             let is_claimed = listed(ours, winner) == Some(theirs.id())
                 && !self.availability.descends(own, other)
+                && self.runs_with_quorum(loser, |it| self.is_in_reach(loser, it))
                 && self.runs_with_quorum(winner, |it| self.is_in_reach(winner, it));
             return is_replaced
                 .then_some(Promise::Lasting)

@@ -263,6 +263,24 @@ fn a_cluster_pauses_while_it_hears_a_member_that_was_forced_from_before_its_hist
 }
 
 #[test]
+fn the_directory_of_an_abandoned_recovery_pauses_only_its_own_host() {
+    let mut s = Scenario::start(1);
+    s.put(0, "key", "first");
+    let original = s.copy_directory(0);
+    force_once(&mut s, "abandoned");
+    let abandoned = s.copy_directory(0);
+    s.revert(original);
+    force_once(&mut s, "cluster");
+    (1..3).for_each(|at| s.join(at));
+    s.put(1, "key", "cluster");
+    s.revert(abandoned);
+    s.restart(0);
+    s.wait(seconds(10));
+    (1..3).for_each(|at| s.expect(at, "key", "cluster"));
+    s.expect_unavailable(0);
+}
+
+#[test]
 fn an_old_copy_that_is_not_forced_again_pauses_none_of_its_successors() {
     for earlier_starts in 0..2 {
         let mut s = Scenario::start(1);

@@ -45,6 +45,7 @@ fn a_deposed_leader_does_not_take_its_successor_s_deletions_for_a_loss() {
     target.live(Retention::default());
     let (failed, expected) = ([].into(), latest.into_iter().collect());
     let late = Audit {
+        in_term_from: None,
         series,
         label,
         term,
