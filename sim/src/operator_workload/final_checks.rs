@@ -155,10 +155,19 @@ impl OperatorWorld {
             && self.listed().iter().any(|it| it.at == at && it.is_running && !it.is_learner)
     }
 
+    fn has_member_without_key(&self) -> bool {
+        let running = self.listed().into_iter().filter(|it| it.is_running);
+        running
+            .filter_map(|it| self.fleet.machines[it.at].replica())
+            .any(|it| it.state().cluster_key().is_none())
+    }
+
     /// Retires and replaces members until exactly the wanted machines vote.
     async fn complete_cluster(&mut self) -> Verdict {
         for _ in 0..STEPS_MAX {
             self.require_writes().await?;
+            // A member that restarts without the cluster key refuses unlisted peers for 15 seconds.
+            self.wait_until(20 * SECOND, |world| !world.has_member_without_key()).await?;
             let listed = self.listed();
             let is_healthy = |it: &&Listed| it.is_running && !it.is_learner;
             if !listed.iter().filter(is_healthy).any(|it| self.wanted.contains(&it.at)) {
