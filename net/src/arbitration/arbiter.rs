@@ -57,8 +57,7 @@ pub(crate) struct Arbiter {
     store: Option<Box<dyn RecordStore>>,
     /// `--overrule-history`, until it has taken effect.
     overrule: Option<HistoryId>,
-    /// The route and the trust are part of the key, so that an announcement on an incoming connection cannot
-    /// displace one from an address that this member has dialed.
+    /// The key has the route and the trust, so that no caller can displace a response from a dialed address.
     sightings: BTreeMap<(HistoryId, MemberId, Route, bool), Sighting>,
     /// This member, as of the last review.
     own: Option<Profile>,
@@ -80,8 +79,7 @@ impl Arbiter {
         if replica.standing().is_final() {
             record.describe(Profile::of(replica).id);
         }
-        // Drop verdicts in this history's favor that version 0.4.0 reached by heuristics. They must not
-        // outweigh a proof.
+        // A guess of version 0.4.0 in this history's favor must not outweigh a proof.
         record.disputes.retain(|it| it.is_lost() || it.verdict.is_operators());
         record.awaits_confirmation |= settings.join.is_none()
             && replica.standing().is_restored()
@@ -179,8 +177,8 @@ impl Arbiter {
         encounter.announcement.sanitize();
         let theirs = &encounter.announcement.profile;
         let key = (theirs.id, theirs.member, encounter.route, encounter.is_trusted);
-        let first =
-            self.sightings.get(&key).filter(|it| it.is_current(now)).map_or(now, |it| it.first);
+        let earlier = self.sightings.get(&key).filter(|it| it.is_current(now));
+        let first = earlier.map_or(now, |it| it.first);
         self.sightings.insert(key, Sighting { encounter, first, last: now, pauses: None });
         if self.sightings.len() > SIGHTINGS_MAX {
             let ranks =
@@ -220,8 +218,7 @@ impl Arbiter {
                 continue;
             }
             if theirs.profile.id == own.id {
-                // Adopt no verdicts from an incoming handshake. The caller may run on a copy of a member's
-                // data, with verdicts from a recovery drill.
+                // A caller may run on a copy of a member's data, with verdicts from a recovery drill.
                 if is_trusted && !matches!(route, Route::Call(_)) {
                     if route == Route::Link && theirs.profile.service == Service::Serving {
                         self.has_serving_peer = true;
@@ -253,8 +250,7 @@ impl Arbiter {
         }
     }
 
-    /// Reverses every verdict against this history, if `--overrule-history` names a history that stops or
-    /// pauses it.
+    /// Reverses every verdict against this history, if `--overrule-history` names one that it gives way to.
     fn apply_overrule(&mut self, own: &Profile) -> bool {
         let Some(named) = self.overrule.filter(|_| own.standing.is_final()) else { return false };
         let stored = self.record.disputes.iter().filter(|it| it.is_lost());

@@ -48,11 +48,18 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
         let has_keys = listed.is_some_and(|it| !it.has_started) && theirs.evidence.holds_keys;
         (is_unused && has_initial_members(ours) && has_keys).then_some(Cause::KeysOnInitialMember)
     } else if own.root() == other.root() {
-        // A drill on a copy has a member's ID too, so only a host at that member's address is in dispute.
-        let gives_way = is_dialed && (is_successor || !prevails(ours, theirs))
-            || is_peer && other.service == Service::Serving && prevails(theirs, ours);
-        let is_replaced = was_forced_from(ours, theirs) || has_removed_any(ours, theirs);
-        (gives_way && !is_replaced && other.quorum.is_some()).then_some(Cause::Quorum)
+        // A drill on a copy has a member's ID too, so only a host at a listed address is in dispute.
+        let gives_way = if matches!(route, Route::Call(_)) && !is_dialed {
+            // A larger sibling has removed this host, and added it again.
+            let size = |it: &Announcement| (it.evidence.members.len(), it.profile.id);
+            let is_larger = other.quorum.is_some() && size(theirs) > size(ours);
+            is_larger && !is_successor && has_removed_running(theirs, ours)
+        } else {
+            let is_leftover = is_dialed && (is_successor || !prevails(ours, theirs));
+            let has_left = is_peer && other.quorum.is_some() && prevails(theirs, ours);
+            (is_leftover || has_left) && !has_removed_any(ours, theirs)
+        };
+        claim(theirs, ours).filter(|_| gives_way && !was_forced_from(ours, theirs))
     } else {
         let is_counted = is_dialed || counts(theirs, ours);
         let is_mutual = counts(ours, theirs) && claim(ours, theirs).is_some();
@@ -61,9 +68,10 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
     cause.map_or(Decision::Serve, Decision::Pause)
 }
 
-/// Without a proof of descent, a lone host with no more writes than its cluster is a leftover, as in etcd.
+/// Without a proof, the side with fewer writes gives way, as in etcd, unless the host's peers would serve on.
 fn prevails(host: &Announcement, cluster: &Announcement) -> bool {
-    host.profile.voters > 1 || host.evidence.writes > cluster.evidence.writes
+    let has_more = host.evidence.writes > cluster.evidence.writes;
+    host.profile.service == Service::Serving && (has_more || host.profile.voters > 2)
 }
 
 /// Whether `child` provably was forced from `parent`, once or repeatedly. Only a forced start keeps the key.
@@ -74,12 +82,12 @@ fn was_forced_from(child: &Announcement, parent: &Announcement) -> bool {
     let (later, earlier, removed) = (&child.profile, &parent.profile, &child.evidence.removed);
     let shares_member = parent.listed(later.member).is_some() && !has_removed_any(parent, child);
     let gone = parent.evidence.members.iter().filter(|it| removed.contains(&it.id)).count();
+    let inherited = gone + usize::from(shares_member);
     let is_sibling = later.parent.is_some() && later.parent == earlier.parent;
     let is_descendant = !earlier.is_forced()
         || later.parent == Some(earlier.id)
         || removed.contains(&earlier.id.marker())
-        || !is_sibling
-            && (gone + usize::from(shares_member) > 1 || parent.evidence.markers.prove(removed));
+        || !is_sibling && (inherited > 1 || parent.evidence.markers.prove(removed));
     later.root() == earlier.root() && later.is_forced() && is_descendant
 }
 

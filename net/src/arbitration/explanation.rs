@@ -31,8 +31,7 @@ pub struct Explanation {
 }
 
 impl Explanation {
-    /// `heard` has one announcement for each member of the other history that was heard. It must not be
-    /// empty.
+    /// `heard` has one announcement for each member of the other history that was heard, at least one.
     pub(super) fn new(
         ours: &Profile,
         heard: &[&Announcement],

@@ -21,8 +21,7 @@
 //!
 //! An announcement is trusted if it was proved with the peer secret or the cluster key. Without a peer
 //! secret, a peer certificate is enough too, and so is a response from an address in the member list. Any
-//! other caller can only pause a single-member cluster that has no peer secret and did not begin with
-//! `--force-new-cluster`.
+//! other caller can only pause a single-member cluster that has no peer secret and was not forced.
 
 mod arbiter;
 mod decision;

@@ -113,8 +113,7 @@ impl Profile {
         profile.voters = membership.members.values().filter(|it| !it.is_learner).count();
         profile.has_data =
             replica.is_loading_snapshot() || !state.is_unused() || replica.has_unapplied_writes();
-        // A sole member may have been wiped. It claims the earliest start time, which matters to peers of
-        // version 0.4.0: there, a new cluster yields to any older one.
+        // A sole member may have been wiped. It claims to be new, so that no cluster of 0.4.0 yields to it.
         let began_with_data = profile.is_forced() || profile.standing.is_restored();
         profile.past.root_began = (membership.members.len() == 1 && !began_with_data).then_some(0);
         profile.sanitize();

@@ -30,8 +30,7 @@ pub(crate) enum Reason {
 pub(crate) struct Verdict {
     pub(super) reason: Reason,
     pub(super) winner: HistoryId,
-    /// Whether both histories have the same cluster ID. Otherwise version 0.4.0 does not accept the verdict
-    /// from its winner.
+    /// Both have the same cluster ID. Otherwise version 0.4.0 does not accept the verdict from its winner.
     is_related: bool,
 }
 

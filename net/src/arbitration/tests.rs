@@ -95,11 +95,15 @@ fn a_forced_history_stops_for_a_proved_descendant_and_pauses_for_an_unproved_one
     assert_eq!(decisions(4, &[1, 2, 6]), [Stop(address(4)), Serve]);
     assert_eq!(decisions(2, &[4, 6]), [Stop(address(4)), Serve]);
     assert_eq!(decisions(4, &[1, 2]), [Pause(Cause::Quorum), Serve]);
-    assert_eq!(decisions(2, &[1, 4]), [Serve, Serve]);
+    assert_eq!(decisions(2, &[1, 4]), [Serve, Pause(Cause::Quorum)]);
+    let smaller = forced(side("key", &[2], &[2], 99), 2, &[1, 4]);
+    assert_eq!(decide(&cluster, &smaller, Route::Call(MemberId(77))), Serve);
 
-    for (members, expected) in
-        [(&[4][..], [Serve, Pause(Cause::Quorum)]), (&[4, 8], [Pause(Cause::Quorum), Serve])]
-    {
+    for (members, expected) in [
+        (&[4][..], [Serve, Pause(Cause::Quorum)]),
+        (&[4, 8], [Serve, Pause(Cause::Quorum)]),
+        (&[4, 8, 9], [Pause(Cause::Quorum), Serve]),
+    ] {
         let mut other = forced(side("key", members, members, 50), 2, &[1, 2]);
         let call = Route::Call(MemberId(4));
         assert_eq!([decide(&cluster, &other, at(4)), decide(&other, &cluster, call)], expected);

@@ -278,6 +278,26 @@ fn the_directory_of_an_abandoned_recovery_pauses_only_its_own_host() {
     s.wait(seconds(10));
     (1..3).for_each(|at| s.expect(at, "key", "cluster"));
     s.expect_unavailable(0);
+    s.kill(2);
+    s.wait(seconds(15));
+    s.expect_unavailable(0);
+}
+
+#[test]
+fn a_forced_host_pauses_if_a_later_recovery_adds_it_without_a_wipe() {
+    let mut s = forced();
+    s.set(0, Flag::ForceNewCluster(false));
+    s.kill(0);
+    s.set(1, Flag::ForceNewCluster(true));
+    s.restart(1);
+    s.put(1, "key", "cluster");
+    s.wipe(2);
+    s.join(2);
+    s.add_learner(0);
+    s.restart(0);
+    s.wait(seconds(10));
+    s.expect_unavailable(0);
+    (1..3).for_each(|at| s.expect(at, "key", "cluster"));
 }
 
 #[test]
