@@ -209,11 +209,13 @@ impl LeaseClock {
     }
 
     /// The whole seconds that a lease has left. Negative if it is overdue.
+    ///
+    /// As in etcd, that is below the TTL right after a renewal, although the clock may not have advanced.
     pub(crate) fn remaining(&self, id: LeaseId, lease: &Lease) -> i64 {
         let end = self.end(id, lease);
         let seconds = |time: Duration| i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
         if end >= self.time {
-            seconds(end.since(self.time))
+            seconds(end.since(self.time).saturating_sub(Duration::from_nanos(1)))
         } else {
             -seconds(self.time.since(end))
         }
@@ -326,6 +328,7 @@ mod tests {
         pass(&mut clock, 0, 4_900);
         assert_eq!((clock.next_expired(), clock.remaining(LEASE, &TERMS)), (None, 0));
         assert!(clock.renew(LEASE, &TERMS));
+        assert_eq!(clock.remaining(LEASE, &TERMS), 4, "etcd never reports the full TTL");
         pass(&mut clock, 4_900, 9_800);
         assert_eq!((clock.next_expired(), clock.deadline()), (None, Some(at(9_900))));
         pass(&mut clock, 9_800, 9_900);
@@ -345,7 +348,7 @@ mod tests {
             (store(5), LeaseClock::new(at(0), Term(2), Duration::from_secs(1)));
         clock.begin(&store, 2);
         assert!(clock.list().is_none() && clock.deadline() == Some(Instant(0)));
-        assert_eq!([1, 5].map(|id| clock.remaining(LeaseId(id), &TERMS)), [6, 6]);
+        assert_eq!([1, 5].map(|id| clock.remaining(LeaseId(id), &TERMS)), [5, 5]);
         assert!(
             clock.renew(LeaseId(4), &Lease { ttl: 2 * TTL, ..TERMS }),
             "it was not looked at yet"
@@ -378,7 +381,7 @@ mod tests {
     fn time_for_leases_stands_still_with_the_leader() {
         let mut clock = clock(1);
         clock.pass(at(60_000));
-        assert_eq!((clock.next_expired(), clock.remaining(LeaseId(1), &TERMS)), (None, 5));
+        assert_eq!((clock.next_expired(), clock.remaining(LeaseId(1), &TERMS)), (None, 4));
         assert!(clock.renew(LeaseId(1), &TERMS));
     }
 

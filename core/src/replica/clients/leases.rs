@@ -278,7 +278,8 @@ impl Replica {
             self.leases.kept.renewed += 1;
         }
         let time = found.map(|found| {
-            let remaining = clock.remaining(lease, &found);
+            let full = i64::try_from(found.ttl).unwrap_or(i64::MAX);
+            let remaining = if renews { full } else { clock.remaining(lease, &found) };
             LeaseTime { lease, ttl: found.ttl, remaining }
         });
         self.answer_to(read.asked_by, Ok(Response::Lease(time)), effects);
