@@ -78,7 +78,9 @@ impl Split {
         let apart: Vec<_> = apart.collect();
         let names = apart.iter().map(|(member, _)| label(member));
         let names = names.reduce(|all, name| format!("{all}, {name}"))?;
-        let (own, ours) = (replica.member().map(label).unwrap_or_default(), replica.standing());
+        // A removed member is no longer in its own list.
+        let own = replica.member().map_or_else(|| replica.id().to_string(), label);
+        let ours = replica.standing();
         let mut holdings = format!("{own} holds {ours}.");
         for (member, foreign) in &apart {
             let held = foreign.holds.map_or_else(|| "another history".into(), |it| it.to_string());
