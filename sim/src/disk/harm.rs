@@ -178,6 +178,8 @@ impl Disk {
 
     /// Replaces the files of a stopped member with those of `copy`.
     pub fn put_back(&mut self, copy: Self) {
+        // The copy's set-aside states replace those with the same numbers.
+        copy.files.keys().for_each(|file| self.set_aside.remove(*file));
         (self.files, self.has_run, self.has_suffered) = (copy.files, copy.has_run, true);
         self.record_files = copy.record_files;
         self.may_have_lost = true;

@@ -44,7 +44,7 @@ causes! {
     Damage,
     /// It has not caught up since another disturbance.
     CatchingUp,
-    /// It installs the leader's snapshot.
+    /// It receives or installs the leader's snapshot.
     Snapshot,
     /// Its cluster holds an election, which needs a cause of its own.
     Election,

@@ -172,7 +172,7 @@ pub(crate) fn after_turn(
     let has_backlog = view.last_index > applied;
     for (cause, holds) in [
         (Cause::Membership, has_changed && is_furthest && !is_bootstrap),
-        (Cause::Snapshot, view.base_index > applied),
+        (Cause::Snapshot, view.base_index > applied || replica.is_installing()),
         (Cause::Quota, knobs.quota_bytes.is_some_and(is_near)),
         (Cause::Backlog, knobs.uncommitted_bytes_max < 1 << 20 && has_backlog),
     ] {

@@ -54,6 +54,11 @@ impl OperatorWorld {
         self.availability.next_check = now + INTERVAL;
         for at in 0..MACHINES {
             let Some(process) = &self.fleet.machines[at].process else { continue };
+            let replica = process.host.replica();
+            // A removed member serves no clients in any case.
+            if replica.membership().removed.contains(&replica.id()) {
+                continue;
+            }
             if self.ledger.has_split
                 && (self.fleet.is_paused(at)
                     || (0..MACHINES).any(|rival| self.may_pause(rival, at)))
