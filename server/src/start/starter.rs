@@ -168,7 +168,10 @@ impl Process<Locked<'_>> for Starter<'_> {
             self.listen()?;
         }
         let open = Some(&mut self.listeners[..]).filter(|it| !it.is_empty());
-        Ok(bootstrap::answering(self.config, self.tls, open, probes, work)?)
+        // Other work may load data, and needs the memory guard.
+        let waits_for_peers = probes.serves_peers;
+        let wait = || bootstrap::answering(self.config, self.tls, open, probes, work);
+        Ok(if waits_for_peers { self.loading.suspended(wait)? } else { wait() }?)
     }
 
     fn prepare(&mut self, first: Option<&Bootstrap>, found: &[Found]) -> Result<(), NoMember> {

@@ -34,7 +34,7 @@ const READ_AHEAD_LIMIT_MIN: u64 = 2 << 30;
 pub(crate) struct Loading {
     progress: Arc<Progress>,
     memory_limit: u64,
-    _guard: Option<MemoryGuard>,
+    guard: Option<MemoryGuard>,
 }
 
 impl Loading {
@@ -44,7 +44,18 @@ impl Loading {
         let guard =
             limit_flag.filter(|_| may_exit).map(|_| MemoryGuard::start(Arc::clone(&progress)));
         let memory_limit = memory::limit_bytes(limit_flag);
-        Ok(Self { progress, memory_limit, _guard: guard.transpose().map_err(no_thread)? })
+        Ok(Self { progress, memory_limit, guard: guard.transpose().map_err(no_thread)? })
+    }
+
+    /// Runs `wait` without the memory guard. A wait for peers loads no data and may last for hours, during
+    /// which the guard's polling would waste CPU time.
+    pub(crate) fn suspended<T>(&mut self, wait: impl FnOnce() -> T) -> Result<T, String> {
+        let was_guarded = self.guard.take().is_some();
+        let result = wait();
+        if was_guarded {
+            self.guard = Some(MemoryGuard::start(Arc::clone(&self.progress)).map_err(no_thread)?);
+        }
+        Ok(result)
     }
 
     /// The files that recovery is going to read.
@@ -146,6 +157,29 @@ fn run(
                 set_aside().iter().for_each(set_aside_watch::log);
                 return Err(error.to_string());
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_memory_guard_ends_for_a_wait_and_resumes_after_it() {
+        for may_exit in [true, false] {
+            let mut loading = Loading::begin(Some(0), may_exit).expect("a thread");
+            // The guard's thread holds a reference to the progress while it runs.
+            let progress = Arc::downgrade(&loading.progress);
+            let deadline = Instant::now() + Duration::from_secs(60);
+            let wait = || {
+                while progress.strong_count() > 1 {
+                    assert!(Instant::now() < deadline, "the guard still runs");
+                    thread::sleep(Duration::from_millis(1));
+                }
+            };
+            loading.suspended(wait).expect("a thread");
+            assert_eq!(progress.strong_count(), 1 + usize::from(may_exit));
         }
     }
 }
