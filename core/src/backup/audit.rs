@@ -52,6 +52,8 @@ pub(crate) struct Audit {
 pub(crate) struct Stall {
     /// How long the leader had led, in milliseconds, when it last confirmed its leadership.
     pub(crate) uptime: u64,
+    /// How long it had led when it reached the target.
+    pub(crate) uptime_at_contact: u64,
     /// The full backup that was read and found intact since uploads began to fail.
     pub(crate) proven: Option<Piece>,
 }
@@ -165,7 +167,8 @@ impl Audit {
         found.vanished = self.find_vanished(&catalog).filter(|_| is_in_charge);
         if found.reaches && is_in_charge && !found.is_contested {
             let Self { series: current, tip: stored_until, latest, retention, .. } = self;
-            let stalled_at = self.stall.map(|stall| (self.term, stall.uptime));
+            let stalled_at =
+                self.stall.map(|stall| (self.term, stall.uptime_at_contact, stall.uptime));
             let planner = |retention| Planner {
                 catalog: &catalog,
                 intact: &intact,

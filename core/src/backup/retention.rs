@@ -10,8 +10,8 @@
 //! starts.
 //!
 //! A wall clock can only make retention keep more. Ages come from heartbeats, which count the time that
-//! each leader has led on its monotonic clock. Terms do not overlap, so their sum never exceeds the
-//! time that has really passed, whichever heartbeats are lost.
+//! each leader has led on its monotonic clock. One cluster's terms do not overlap, so their sum never exceeds
+//! the time that has really passed, whichever heartbeats are lost.
 
 use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
@@ -86,7 +86,10 @@ impl Ages {
         all.sort_unstable();
         for place in (1..all.len()).rev() {
             let (earlier, (later, _, age)) = (all[place - 1].0, all[place]);
-            let counted = if earlier.term == later.term { earlier.uptime } else { 0 };
+            let counted = match earlier.term == later.term {
+                true => earlier.uptime,
+                false => overlap(earlier, later),
+            };
             let step = match Bug::WallClockRetention.is_planted() {
                 true => Duration::from_nanos(later.time.0.abs_diff(earlier.time.0)),
                 false => Duration::from_millis(later.uptime - counted),
@@ -97,9 +100,12 @@ impl Ages {
     }
 
     /// Increases all ages by the time from the last heartbeat until the leader of `term` reached `uptime`.
-    fn advance_to(&mut self, term: Term, uptime: u64) {
+    ///
+    /// If that heartbeat is another leader's, only the time since the uptime `contact` counts. Until this
+    /// leader reached the target, it may have led a copy of the cluster while the other one still wrote.
+    fn advance_to(&mut self, term: Term, contact: u64, uptime: u64) {
         let Some((last, ..)) = self.0.last().filter(|(last, ..)| last.term <= term) else { return };
-        let counted = if last.term == term { last.uptime } else { 0 };
+        let counted = if last.term == term { last.uptime } else { contact };
         let passed = Duration::from_millis(uptime.saturating_sub(counted));
         self.0.iter_mut().for_each(|(.., age)| *age = age.saturating_add(passed));
     }
@@ -171,6 +177,13 @@ impl Ages {
     }
 }
 
+/// For how many milliseconds the leader of `later` had already led at the time of `earlier`, by their wall
+/// clocks. Terms can overlap if one of the two leaders belongs to a copy of the cluster.
+fn overlap(earlier: Heartbeat, later: Heartbeat) -> u64 {
+    let nanos = earlier.time.0.saturating_sub(later.term_start().0);
+    u64::try_from(nanos / 1_000_000).unwrap_or(0).min(later.uptime)
+}
+
 /// The first entry that a full backup lacks.
 fn after(full: &Piece) -> Index {
     Index(full.end.index.0.saturating_add(1))
@@ -188,8 +201,9 @@ pub(super) struct Planner<'a> {
     /// The full backup that the leader has stored last. It stays.
     pub(super) latest: Option<Piece>,
     pub(super) retention: Retention,
-    /// The term and uptime of a leader that cannot store heartbeats.
-    pub(super) stalled_at: Option<(Term, u64)>,
+    /// Of a leader that cannot store heartbeats: its term, its uptime when it reached the target, and its
+    /// uptime now.
+    pub(super) stalled_at: Option<(Term, u64, u64)>,
 }
 
 impl Planner<'_> {
@@ -200,8 +214,8 @@ impl Planner<'_> {
             own.retain(|series| series.cluster == self.current.cluster);
         }
         let mut ages = Ages::of(self.catalog, &own);
-        if let Some((term, uptime)) = self.stalled_at {
-            ages.advance_to(term, uptime);
+        if let Some((term, contact, uptime)) = self.stalled_at {
+            ages.advance_to(term, contact, uptime);
         }
         let [fulls, intact] = [self.catalog, self.intact].map(|catalog| {
             let mut fulls = Vec::from_iter(own.iter().flat_map(|it| catalog.fulls(*it)).copied());

@@ -5,7 +5,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use alloc::{format, vec};
 
-use super::audit::{Audit, Audited};
+use super::audit::{Audit, Audited, Stall};
 use super::note::{Branch, Fact, Heartbeat, Jump, Label, Note, Parent};
 use super::*;
 use crate::history::HistoryId;
@@ -25,6 +25,7 @@ struct Target {
     point: Point,
     term: Term,
     in_term_from: Option<Index>,
+    stall: Option<Stall>,
     /// How many hours the leader's clock is ahead.
     skew: i64,
     last_full: Option<Piece>,
@@ -122,6 +123,7 @@ impl Target {
             point: Point::default(),
             term: Term(1),
             in_term_from: None,
+            stall: None,
             skew: 0,
             last_full: None,
             label: label(1),
@@ -193,7 +195,7 @@ impl Target {
             has_new_loss: false,
             failed,
             expected,
-            stall: None,
+            stall: self.stall,
         };
         audit.run(self).expect("the target answers")
     }

@@ -109,3 +109,17 @@ fn a_piece_of_an_earlier_term_must_end_before_the_leaders_term() {
         assert_eq!(target.audit(Retention::default()).is_contested, is_contested);
     }
 }
+
+#[test]
+fn the_time_in_which_a_copy_has_led_beside_the_original_counts_once() {
+    let mut target = Target::labelled(1, 1);
+    (0..8).for_each(|_| _ = target.live(keeping(5, 0, 0)));
+    assert_eq!(target.audit(keeping(5, 0, 0)).restorable_from, Some(hours(4)));
+    // The copy reaches the target only after it has led for ten hours.
+    target.term = Term(2);
+    let uptime = 10 * 3_600_000;
+    target.stall = Some(Stall { uptime, uptime_at_contact: uptime, proven: target.last_full });
+    assert_eq!(target.audit(keeping(5, 0, 0)).restorable_from, Some(hours(4)));
+    target.stall = None;
+    assert_eq!(target.live(keeping(5, 0, 0)).restorable_from, Some(hours(5)));
+}

@@ -223,6 +223,7 @@ impl Session {
     fn start(&mut self, start: Start, context: &Context<'_>) {
         let Start { label, key, tip, former, needs_full, has_vanished, facts } = start;
         (self.failures, self.upkeep) = (0, Upkeep::default());
+        self.upkeep.uptime_at_contact = self.leadership.extent(context).uptime;
         (self.status.log_failure, self.status.full_failure) = (None, None);
         if tip.is_some() {
             // This cluster may have been started from a copy of another's data directories. Delete nothing

@@ -46,6 +46,8 @@ pub(super) struct Upkeep {
     audit_due: Instant,
     /// Nothing is deleted before then.
     pub(super) prunes_from: Instant,
+    /// How long the leader had led, in milliseconds, when it reached the target.
+    pub(super) uptime_at_contact: u64,
     audit_failure: Option<String>,
     found: Audited,
     /// The full backup that this leader has stored last.
@@ -108,7 +110,11 @@ impl Upkeep {
         self.is_stalled = stalled_at.is_some();
         let audit = Audit {
             series,
-            stall: stalled_at.map(|uptime| Stall { uptime, proven }),
+            stall: stalled_at.map(|uptime| Stall {
+                uptime,
+                uptime_at_contact: self.uptime_at_contact,
+                proven,
+            }),
             label,
             term: leadership.term,
             in_term_from: leadership.first,
