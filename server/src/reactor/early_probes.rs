@@ -23,6 +23,8 @@ const HEAD_BYTES_MAX: usize = 8 << 10;
 /// How long a caller may take to send its request.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// The interval while nobody is connected. A member may wait for its peers for a long time.
+const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 22;
 
@@ -68,8 +70,11 @@ impl<'a> EarlyProbes<'a> {
         thread::scope(|scope| {
             let (_running, ended) = channel::<()>();
             let serve = move || {
-                while ended.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                let mut interval = POLL_INTERVAL;
+                while ended.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
                     self.answer(&reason);
+                    interval =
+                        if self.callers.is_empty() { IDLE_POLL_INTERVAL } else { POLL_INTERVAL };
                 }
             };
             let spawned =
