@@ -323,3 +323,16 @@ fn a_certificate_matters_more_as_its_end_comes() {
         assert_eq!(cluster.finds(0, expected)["level"].as_str(), level);
     }
 }
+
+#[test]
+fn a_removed_member_names_itself_by_its_id_in_the_warning_of_a_split() {
+    let mut cluster = Cluster::of(3);
+    cluster.run(10 * SECOND);
+    let (removed, other) = (cluster.leader(), cluster.follower());
+    let [id, peer] = [removed, other].map(|place| cluster.nodes[place].host.replica.id());
+    cluster.post(removed, "cluster/member/remove", &json!({ "ID": id.0.to_string() }));
+    let host = &mut cluster.nodes[removed].host;
+    host.statistics.split.add(peer, host.replica.standing(), None);
+    let summary = host.statistics.split.describe(&host.replica).expect("a split").summary;
+    assert!(summary.starts_with(&format!("{id} and m{other} ")), "{summary}");
+}
