@@ -41,6 +41,7 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
     if let Some(at) = at.filter(|_| is_successor && (is_peer || has_removed_any(theirs, ours))) {
         return Decision::Stop(at);
     }
+    let size = |it: &Announcement| (it.profile.voters, it.evidence.members.len(), it.profile.id);
     let cause = if other.service == Service::Yielded {
         None
     } else if own.cluster != other.cluster {
@@ -49,15 +50,14 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
         (is_unused && has_initial_members(ours) && has_keys).then_some(Cause::KeysOnInitialMember)
     } else if own.root() == other.root() {
         // A drill on a copy has a member's ID too, so only a host at a listed address is in dispute.
-        let gives_way = if matches!(route, Route::Call(_)) && !is_dialed {
-            // A larger sibling has removed this host, and added it again.
-            let size = |it: &Announcement| (it.evidence.members.len(), it.profile.id);
-            let is_larger = other.quorum.is_some() && size(theirs) > size(ours);
-            is_larger && !is_successor && has_removed_running(theirs, ours)
-        } else {
+        let gives_way = if (is_dialed || is_peer) && !has_removed_any(ours, theirs) {
             let is_leftover = is_dialed && (is_successor || !prevails(ours, theirs));
-            let has_left = is_peer && other.quorum.is_some() && prevails(theirs, ours);
-            (is_leftover || has_left) && !has_removed_any(ours, theirs)
+            is_leftover || is_peer && other.quorum.is_some() && prevails(theirs, ours)
+        } else {
+            // If each side had its own forced start, and one has added a host of the other, the smaller pauses.
+            let is_larger = other.quorum.is_some() && size(theirs) > size(ours);
+            let is_listed = at.is_some() || matches!(route, Route::Call(_));
+            is_listed && is_larger && !is_successor && has_removed_running(theirs, ours)
         };
         claim(theirs, ours).filter(|_| gives_way && !was_forced_from(ours, theirs))
     } else {

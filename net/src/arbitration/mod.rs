@@ -14,8 +14,8 @@
 //!   of histories, so an operator overrules one by making a greater one. A proof is void if the member had
 //!   only missed the removal of the address at which it found the other history.
 //!
-//! A member that has paused or stopped serves no clients, but still takes part in Raft. The exception is a
-//! paused member whose peers serve, because they do not hear the cause. It must not give them a quorum.
+//! A member that has paused or stopped serves no clients, but still takes part in Raft. If it has paused or
+//! holds a proof, it commits no writes for peers that have not heard of that, and still serve.
 //!
 //! # Trust
 //!

@@ -179,7 +179,7 @@ pub(crate) struct Evidence {
     pub(super) writes: u64,
     pub(super) holds_keys: bool,
     /// See [`Record::successors`](super::Record::successors).
-    pub(super) successors: Vec<Successor>,
+    pub(crate) successors: Vec<Successor>,
     /// The disputes that may rest on an outdated member list. Version 0.4.0 would adopt them for good.
     pub(crate) unconfirmed: Vec<Dispute>,
 }

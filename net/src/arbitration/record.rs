@@ -55,11 +55,11 @@ impl Dispute {
 
 /// A history that was proved to have been forced from this one, and to respond at a member's address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Successor {
+pub(crate) struct Successor {
     pub(super) id: HistoryId,
-    pub(super) found_at: Address,
+    pub(crate) found_at: Address,
     /// The applied index of the member list that had this address.
-    pub(super) applied: u64,
+    pub(crate) applied: u64,
 }
 
 impl Successor {
@@ -78,7 +78,7 @@ pub struct Record {
     /// The oldest first.
     pub(crate) disputes: Vec<Dispute>,
     /// The proofs for the rivals in `disputes` that were forced from this history.
-    pub(super) successors: Vec<Successor>,
+    pub(crate) successors: Vec<Successor>,
     /// The member has paused serving because it hears another history. That is not a verdict: the next start
     /// only listens for peers briefly before it serves, and accepts `--join-history`.
     pub(super) was_suspended: bool,

@@ -74,7 +74,8 @@ fn only_an_ancestor_stops_and_only_for_a_response_at_a_listed_address() {
     let former_url = Route::Address(Address::new(MemberId(1), "former"));
     assert_eq!(decide(&root, &early_copy, former_url), Serve);
     let sibling = forced(side("key", &[2], &[2], 5), 3, &[1, 3]);
-    assert_eq!(meet(&first, &sibling), [Serve, Serve]);
+    assert_eq!(meet(&first, &sibling), [Serve, Pause(Cause::Quorum)]);
+    assert_eq!(decide(&sibling, &first, Route::Link), Serve);
     let child_of_sibling = forced(side("key", &[6], &[6], 5), 5, &[1, 2, 3]);
     assert_eq!(meet(&first, &child_of_sibling), [Serve, Serve]);
 
@@ -115,8 +116,8 @@ fn a_forced_history_stops_for_a_proved_descendant_and_pauses_for_an_unproved_one
 
     // Two siblings have given a new member the same ID.
     let sibling = forced(side("key", &[2, 7], &[7, 2], 5), 2, &[1, 4]);
-    assert_eq!(meet(&cluster, &sibling), [Serve, Serve]);
-    assert_eq!(decide(&sibling, &cluster, Route::Call(MemberId(7))), Serve);
+    assert_eq!(meet(&cluster, &sibling), [Serve, Pause(Cause::Quorum)]);
+    assert_eq!(decide(&sibling, &cluster, Route::Call(MemberId(7))), Pause(Cause::Quorum));
 }
 
 #[test]

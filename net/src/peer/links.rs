@@ -465,7 +465,7 @@ impl Links {
                     if matches!(frame.kind, Kind::Append | Kind::Chunk) {
                         self.follow(now, connection);
                     }
-                    let message = message::decode(frame)?.filter(|it| !self.ignores(it));
+                    let message = message::decode(frame)?.and_then(|it| self.restrict(id, it));
                     self.orders.extend(message.map(|message| Order::Message(id, message)));
                 }
                 (Role::Caller, _) => {

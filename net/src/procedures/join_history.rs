@@ -14,9 +14,10 @@ use quorra_core::history::HistoryId;
 use quorra_core::replica::Bootstrap;
 use quorra_core::store::membership::Member;
 
-use super::peers::HISTORY;
+use super::peers::{HISTORY, Running};
 use super::rejoin::{PAUSE, TIMEOUT, WaitLog};
 use super::{Answer, Environment, Error, Newcomer, first_start};
+use crate::arbitration::{Address, Record};
 
 impl Newcomer {
     /// Waits for a member of the history `id` at these peer URLs. Returns the flags with which this member
@@ -63,11 +64,47 @@ pub async fn find_history(
     id: HistoryId,
     urls: &[String],
 ) -> Option<Vec<Member>> {
+    find_serving(environment, id, urls).await.into_iter().next().map(|it| it.members)
+}
+
+/// The response of each member of the history `id` that serves at one of these peer URLs.
+async fn find_serving(
+    environment: &impl Environment,
+    id: HistoryId,
+    urls: &[String],
+) -> Vec<Running> {
     let results = environment.ask_peers(urls, "GET", "/members", TIMEOUT).await;
-    let mut named =
+    let named =
         results.iter().filter(|it| it.as_ref().is_ok_and(|it| it.history(HISTORY) == Some(id)));
-    named.find_map(|it| {
-        Some(Answer::read(it).running().filter(|it| !it.is_withdrawn)?.members.clone())
+    Vec::from_iter(
+        named.filter_map(|it| Answer::read(it).running().filter(|it| !it.is_withdrawn).cloned()),
+    )
+}
+
+/// Whether this member has yielded only because it missed a removal or a change of address. That is so if a
+/// peer still serves the member's history at one of `urls`, and has a later member list. That list has this
+/// member (`is_own`), but no address at which this member found a forced history.
+///
+/// Such a member must not join the forced history. Its peers would find that history at the member's address,
+/// and yield too.
+pub(super) async fn has_missed_removal(
+    environment: &impl Environment,
+    record: &Record,
+    urls: &[String],
+    is_own: impl Fn(&Member) -> bool,
+) -> bool {
+    let Some(id) = record.history() else { return false };
+    find_serving(environment, id, urls).await.iter().any(|peer| {
+        let lists = |at: Address| {
+            let has_url =
+                |it: &Member| it.peer_urls.iter().any(|url| Address::new(it.id, url) == at);
+            peer.members.iter().any(has_url)
+        };
+        peer.members.iter().any(&is_own)
+            && record
+                .successors
+                .iter()
+                .all(|it| peer.applied > Some(it.applied) && !lists(it.found_at))
     })
 }
 

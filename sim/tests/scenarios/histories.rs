@@ -301,6 +301,26 @@ fn a_forced_host_pauses_if_a_later_recovery_adds_it_without_a_wipe() {
 }
 
 #[test]
+fn a_forced_host_pauses_if_it_adds_a_member_of_a_larger_recovery() {
+    let mut s = forced();
+    s.set(0, Flag::ForceNewCluster(false));
+    s.add_learner(1);
+    s.wait(seconds(1));
+    s.kill(0);
+    s.set(1, Flag::ForceNewCluster(true));
+    s.restart(1);
+    s.put(1, "key", "cluster");
+    s.wipe(2);
+    s.join(2);
+    s.restart(0);
+    s.wait(seconds(10));
+    s.expect_unavailable(0);
+    (1..3).for_each(|at| s.expect(at, "key", "cluster"));
+    (1..3).for_each(|at| s.kill(at));
+    s.expect(0, "key", "forced");
+}
+
+#[test]
 fn an_old_copy_that_is_not_forced_again_pauses_none_of_its_successors() {
     for earlier_starts in 0..2 {
         let mut s = Scenario::start(1);
@@ -418,6 +438,45 @@ fn a_member_that_missed_a_removal_stops_nobody_for_the_removed_host() {
         }
         [0, 1, 3, 4].into_iter().for_each(|at| s.expect(at, "key", "value"));
     }
+}
+
+#[test]
+fn a_member_that_missed_a_removal_does_not_join_the_removed_host() {
+    let mut s = removed_while_stopped();
+    force_removed_host(&mut s);
+    [0, 3, 4].into_iter().for_each(|at| s.cut(1, at));
+    s.restart(1);
+    s.wait(seconds(10));
+    s.kill(1);
+    s.heal();
+    s.join_history(1);
+    s.wait(seconds(20));
+    [0, 3, 4].into_iter().for_each(|at| s.expect(at, "key", "value"));
+    s.kill(2);
+    s.restart(1);
+    s.expect(1, "key", "value");
+}
+
+#[test]
+fn a_peer_that_missed_the_addition_of_the_forced_member_prevents_no_rejoin() {
+    let mut s = Scenario::new(3);
+    s.knobs().strict_reconfig_check = false;
+    s.start_all();
+    s.put(0, "key", "old");
+    s.kill(0);
+    s.join(3);
+    s.put(1, "key", "old");
+    (1..4).for_each(|at| s.kill(at));
+    s.set(3, Flag::ForceNewCluster(true));
+    s.restart(3);
+    s.put(3, "key", "forced");
+    s.restart(1);
+    s.wait(seconds(10));
+    s.kill(1);
+    s.restart(0);
+    s.wait(seconds(2));
+    s.join_history(1);
+    s.expect(1, "key", "forced");
 }
 
 #[test]

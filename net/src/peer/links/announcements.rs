@@ -18,6 +18,7 @@ use quorra_core::codec::DecodeError;
 use quorra_core::history::{Conflict, HistoryId, Standing};
 use quorra_core::identity::{ClusterId, MemberId};
 use quorra_core::peer_key::Proof;
+use quorra_core::raft;
 use quorra_core::replica::{Message, Replica};
 use quorra_core::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
@@ -54,6 +55,8 @@ pub(super) struct Announcements {
     own: Vec<u8>,
     history: Option<HistoryId>,
     has_yielded: bool,
+    /// It has yielded, and has a proof that another history was forced from its own.
+    has_proof: bool,
     /// The parts of the last announcement whose change the peers must learn at once.
     decisions: Option<(Service, Vec<Dispute>, Vec<Dispute>)>,
     next: Instant,
@@ -99,6 +102,8 @@ impl Links {
         let Announcement { profile, disputes, evidence, .. } = announcement;
         self.announcements.own = content.into();
         self.announcements.has_yielded = profile.service == Service::Yielded;
+        self.announcements.has_proof =
+            self.announcements.has_yielded && !evidence.successors.is_empty();
         if self.announcements.history.replace(profile.id).is_none() {
             // These connections were opened before this member knew its history. The peers must learn it
             // before they get any further message on them.
@@ -166,8 +171,32 @@ impl Links {
         self.announcements.has_yielded && self.announced(connection) == Announced::Nothing
     }
 
-    pub(super) fn ignores(&self, message: &Message) -> bool {
-        self.announcements.abstains && matches!(message, Message::Raft(_))
+    /// The part of a peer's message that this member acts on. A member that serves no clients must not help
+    /// a peer to commit its clients' writes.
+    ///
+    /// A peer of version 0.4.0 learns of a proof only after this member has caught up, because the proof may
+    /// rest on an outdated member list. So the entries that are already committed are accepted.
+    pub(super) fn restrict(&self, from: MemberId, mut message: Message) -> Option<Message> {
+        match &mut message {
+            Message::Raft(_) if self.announcements.abstains => None,
+            _ if !(self.announcements.has_proof && self.may_serve(from)) => Some(message),
+            Message::Forward(_)
+            | Message::ForwardInTerm(..)
+            | Message::Raft(raft::Message::ReadIndex { .. }) => None,
+            Message::Raft(raft::Message::Append { entries, commit_index, .. })
+                if !entries.is_empty() =>
+            {
+                entries.retain(|it| it.index <= *commit_index);
+                // An acknowledgement without progress could make the leader repeat the entries at once.
+                (!entries.is_empty()).then_some(message)
+            }
+            _ => Some(message),
+        }
+    }
+
+    fn may_serve(&self, id: MemberId) -> bool {
+        let control = self.peers.get(&id).and_then(|peer| peer.incoming.get(&Lane::Control));
+        control.and_then(|it| self.connections.get(it)).is_none_or(|it| !it.is_withdrawn)
     }
 
     /// Whether to act on a removal that is reported on this connection. A removal by another history
@@ -338,6 +367,8 @@ impl Links {
         let announced = if is_other { Announced::Other } else { Announced::Same };
         self.connections.entry(connection).and_modify(|it| {
             it.announced = announced;
+            it.is_withdrawn =
+                announcement.as_ref().is_some_and(|it| it.profile.service != Service::Serving);
             it.standing = announcement.as_ref().map(|it| it.profile.standing).or(it.standing);
         });
         self.report(announcement, route, is_trusted);

@@ -58,6 +58,8 @@ pub(super) struct Connection {
     /// The caller has shown a valid peer certificate.
     pub(super) is_certified: bool,
     pub(super) announced: Announced,
+    /// The peer's last announcement on this connection says that it serves no clients.
+    pub(super) is_withdrawn: bool,
     /// The peer's last description of its data on this connection, used to detect a split brain.
     pub(super) standing: Option<Standing>,
     /// The deadline for the caller to authenticate.
@@ -105,6 +107,7 @@ impl Connection {
             proven: false,
             is_certified: false,
             announced: Announced::Nothing,
+            is_withdrawn: false,
             standing: None,
             shows_by: (role == Role::Stranger).then(|| now + GREETING_TIME),
         }

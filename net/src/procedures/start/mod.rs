@@ -189,6 +189,10 @@ async fn choose<D: Directory, P: Process<D>>(
             Next::AskAsNewcomer => {
                 responses.first = Some(requests::ask_as_newcomer(process, flags).await?);
             }
+            Next::AskOwnHistory => {
+                responses.may_leave =
+                    Some(requests::ask_own_history(process, directory, facts, flags).await?);
+            }
             Next::AskOtherHistory => {
                 responses.first = Some(requests::ask_other_history(process, flags).await?);
             }
@@ -215,7 +219,13 @@ fn warnings(step: Step, facts: &Facts, flags: &Flags) -> impl Iterator<Item = &'
         && facts.found.iter().all(|it| !matches!(it.file, File::Mark | File::Origin));
     let all = [
         (
-            keeps_data && names_other,
+            keeps_data && names_other && facts.record.has_yielded(),
+            "--join-history is ignored, because this member's cluster still serves, and no longer lists \
+             the host that was forced. Stop that host, and restart this member without the flag. To join \
+             that host nevertheless, first remove this member from its cluster, or stop its peers",
+        ),
+        (
+            keeps_data && names_other && !facts.record.has_yielded(),
             "--join-history is ignored, because this member's history has not yielded",
         ),
         (

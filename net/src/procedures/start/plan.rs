@@ -37,12 +37,15 @@ pub(super) struct Responses {
     /// The IDs with which an empty directory starts.
     pub(super) first: Option<Bootstrap>,
     pub(super) may_force: Option<bool>,
+    pub(super) may_leave: Option<bool>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Next {
     /// Ask the members that the initial flags or `--join-history` name, and wait for them.
     AskAsNewcomer,
+    /// Ask the former peers whether the proof for which this member has yielded is outdated.
+    AskOwnHistory,
     /// Ask the cluster whose history `--join-history` names for a new member ID. The local data stays in
     /// place until that ID is granted.
     AskOtherHistory,
@@ -58,7 +61,13 @@ pub(super) fn next(facts: &Facts, flags: &Flags, responses: &Responses) -> Next 
     let has_run = facts.last_start.is_some();
     let names_member = facts.found.iter().any(|it| !matches!(it.file, File::Checkpoint(_)));
     if flags.join.as_ref().is_some_and(|(history, _)| facts.record.may_leave_for(*history)) {
-        responses.first.as_ref().map_or(Next::AskOtherHistory, |_| Next::Take(Step::LeaveHistory))
+        let has_proof = facts.record.has_yielded() && !facts.record.successors.is_empty();
+        match (responses.may_leave, &responses.first) {
+            (None, _) if has_proof => Next::AskOwnHistory,
+            (Some(false), _) => Next::Take(Step::Resume),
+            (_, None) => Next::AskOtherHistory,
+            (_, Some(_)) => Next::Take(Step::LeaveHistory),
+        }
     } else if facts.began_with_data && !names_member && !has_run {
         Next::Refuse
     } else if needs_bootstrap(&facts.found, has_run, flags.force_new_cluster) {

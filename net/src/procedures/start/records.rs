@@ -19,6 +19,9 @@ pub const LAYOUT_VERSION: u64 = 2;
 /// The version in `layout` once the history has yielded. The layout is the same, but releases before 0.4.0,
 /// which would ignore the verdict and serve clients, refuse this version.
 pub const YIELDED_LAYOUT_VERSION: u64 = 3;
+/// Like [`YIELDED_LAYOUT_VERSION`], if the verdict is a proof. Version 0.4.0 refuses this one too. It cannot
+/// tell whether the proof rests on an outdated member list, and would stop its peers in either case.
+pub const PROVED_LAYOUT_VERSION: u64 = 4;
 /// The padding after the record in `history`. It reserves space, so that a verdict can be written on a full
 /// disk.
 const RESERVED_BYTES: usize = 16 << 10;
@@ -53,7 +56,7 @@ pub fn read_history<F: RecordFiles>(
         Ok(Some(Ok(record))) => return Ok(record),
         Ok(None) => {
             // Deleting the file is the operator's way out if it is damaged.
-            if read_layout(files)?["version"] == YIELDED_LAYOUT_VERSION {
+            if is_marked(files)? {
                 warn(
                     "member/history was deleted, so this member forgets that its history has yielded",
                 );
@@ -63,7 +66,7 @@ pub fn read_history<F: RecordFiles>(
         Ok(Some(Err(error))) => error.to_string(),
         Err(error) => error.to_string(),
     };
-    if read_layout(files)?["version"] == YIELDED_LAYOUT_VERSION {
+    if is_marked(files)? {
         return Err(Refusal::DamagedVerdict { path, reason });
     }
     warn(&format!("{path} cannot be read, and is written again: {reason}"));
@@ -77,7 +80,7 @@ pub fn read_history<F: RecordFiles>(
 pub fn store_history<F: RecordFiles>(files: &mut F, record: &Record) -> Result<(), F::Error> {
     if record.has_yielded() {
         // From here on, a torn record stops the next start instead of passing for an empty one.
-        let guarded = set_layout_version(files, YIELDED_LAYOUT_VERSION);
+        let guarded = mark_layout(files, record);
         let written = write_history(files, record);
         if written.is_err() {
             mark_verdict(files)?;
@@ -85,11 +88,26 @@ pub fn store_history<F: RecordFiles>(files: &mut F, record: &Record) -> Result<(
         return written.and(guarded);
     }
     // The history no longer yields, so a removal by the other history's `--force-new-cluster` is void too.
-    if read_layout(files)?["version"] == YIELDED_LAYOUT_VERSION {
+    if is_marked(files)? {
         files.remove(RecordFile::Removed)?;
     }
     write_history(files, record)?;
     set_layout_version(files, LAYOUT_VERSION)
+}
+
+/// Whether `layout` says that the history has yielded.
+fn is_marked<F: RecordFiles>(files: &mut F) -> Result<bool, F::Error> {
+    Ok(read_layout(files)?["version"].as_u64() >= Some(YIELDED_LAYOUT_VERSION))
+}
+
+/// Makes `layout` say that the history has yielded. A member that has yielded under 0.4.0 keeps its version,
+/// so that it can return to that release.
+fn mark_layout<F: RecordFiles>(files: &mut F, record: &Record) -> Result<(), F::Error> {
+    match is_marked(files)? {
+        true => Ok(()),
+        false if record.successors.is_empty() => set_layout_version(files, YIELDED_LAYOUT_VERSION),
+        false => set_layout_version(files, PROVED_LAYOUT_VERSION),
+    }
 }
 
 fn write_history<F: RecordFiles>(files: &mut F, record: &Record) -> Result<(), F::Error> {

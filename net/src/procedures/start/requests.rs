@@ -3,12 +3,16 @@
 //! A *history* is one line of committed log entries, begun by a bootstrap, a restore or
 //! `--force-new-cluster`.
 
+use std::collections::BTreeSet;
+
 use quorra_core::history::HistoryId;
 use quorra_core::identity::{ClusterId, Incarnation, MemberId};
 use quorra_core::replica::{Bootstrap, Former};
+use quorra_core::store::membership::Member;
 
 use super::facts::Facts;
 use super::{Directory, Flags, Initial, Probes, Process, Refusal};
+use crate::procedures::join_history::has_missed_removal;
 use crate::procedures::{
     Environment, ForcedStart, Newcomer, empty_answer, find_history, first_start, join_history,
     promote,
@@ -67,6 +71,40 @@ pub(super) async fn ask_other_history<D: Directory, P: Process<D>>(
     ask_as_newcomer(process, flags).await
 }
 
+/// Whether `--join-history` may take effect on a member that has yielded to a forced history.
+pub(super) async fn ask_own_history<D: Directory, P: Process<D>>(
+    process: &mut P,
+    directory: &D,
+    facts: &Facts,
+    flags: &Flags,
+) -> Result<bool, P::Error> {
+    // No port is opened yet, because the member may wait long for a new ID afterwards.
+    let former = read_former(process, directory, facts, None).await?;
+    // The stored member list may be unreadable or outdated, so the hosts in the flags are asked too.
+    let stored = former.iter().flat_map(|it| it.membership.members.values());
+    let named = flags.join.iter().flat_map(|(_, urls)| urls);
+    let urls = BTreeSet::from_iter(stored.flat_map(|it| &it.peer_urls).chain(named));
+    let urls = Vec::from_iter(urls.into_iter().filter(|it| !flags.peer_urls.contains(it)).cloned());
+    let is_own = |member: &Member| {
+        former.as_ref().is_some_and(|it| it.member == member.id)
+            || member.peer_urls.iter().any(|it| flags.peer_urls.contains(it))
+    };
+    let peers = process.peers();
+    Ok(!process.wait(None, has_missed_removal(&peers, &facts.record, &urls, is_own)).await?)
+}
+
+/// Reads the member list from the data.
+async fn read_former<D: Directory, P: Process<D>>(
+    process: &mut P,
+    directory: &D,
+    facts: &Facts,
+    probes: Option<Probes>,
+) -> Result<Option<Former>, P::Error> {
+    let (options, now) = (process.options(None, Incarnation(u64::MAX), 0), process.now());
+    let read = async { Former::read(&options, &facts.found, now, |it| directory.read(it)) };
+    process.wait(probes, read).await
+}
+
 /// Whether `--force-new-cluster` begins a new history in this start.
 pub(super) async fn ask_former_peers<D: Directory, P: Process<D>>(
     process: &mut P,
@@ -75,10 +113,8 @@ pub(super) async fn ask_former_peers<D: Directory, P: Process<D>>(
     flags: &Flags,
 ) -> Result<bool, P::Error> {
     let reason = "this member checks whether --force-new-cluster is needed";
-    let (options, now) = (process.options(None, Incarnation(u64::MAX), 0), process.now());
-    let read = async { Former::read(&options, &facts.found, now, |it| directory.read(it)) };
-    let former =
-        process.wait(Some(Probes { reason, serves_peers: false, members: None }), read).await?;
+    let probes = Probes { reason, serves_peers: false, members: None };
+    let former = read_former(process, directory, facts, Some(probes)).await?;
     // The data cannot be read. Continue, because the recovery will fail with a more precise error.
     let Some(former) = former else { return Ok(true) };
     let forced =

@@ -1,7 +1,8 @@
 use quorra_core::wal::Found;
 
 use super::plan::Next::{
-    AskAsNewcomer as New, AskFormerPeers as Former, AskOtherHistory as Other, Refuse, Take,
+    AskAsNewcomer as New, AskFormerPeers as Former, AskOtherHistory as Other, AskOwnHistory as Own,
+    Refuse, Take,
 };
 use super::*;
 use crate::arbitration::Record;
@@ -23,11 +24,15 @@ fn assert_continues(facts: &Facts, flags: &Flags, request: Next) {
     let rows = match request {
         New => vec![(Some(initial), None, Step::Bootstrap), (Some(joining), None, Step::Join)],
         Other => vec![(Some(joining), None, Step::LeaveHistory)],
+        Own => {
+            vec![(Some(joining), Some(true), Step::LeaveHistory), (None, Some(false), Step::Resume)]
+        }
         Former => vec![(None, Some(true), Step::Force), (None, Some(false), Step::Resume)],
         Take(_) | Refuse => Vec::new(),
     };
-    for (first, may_force, step) in rows {
-        assert_eq!(plan::next(facts, flags, &Responses { first, may_force }), Take(step));
+    for (first, is_allowed, step) in rows {
+        let responses = Responses { first, may_force: is_allowed, may_leave: is_allowed };
+        assert_eq!(plan::next(facts, flags, &responses), Take(step));
     }
 }
 
@@ -71,7 +76,7 @@ fn every_directory_has_its_step_for_every_combination_of_flags() {
         ),
         ("serving", directory(&member, true, false, &serving), [RESUME, Former, RESUME, Former]),
         ("paused", directory(&member, true, false, &paused), [RESUME, Former, Other, Other]),
-        ("yielded", directory(&member, true, false, &yielded), [RESUME, Former, Other, Other]),
+        ("yielded", directory(&member, true, false, &yielded), [RESUME, Former, Own, Own]),
     ];
     for (name, mut facts, expected) in rows {
         for combination in 0..256_usize {

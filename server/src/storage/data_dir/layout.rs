@@ -10,7 +10,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use quorra_net::procedures::start::RecordFile;
-use quorra_net::procedures::start::records::{LAYOUT_VERSION, YIELDED_LAYOUT_VERSION};
+use quorra_net::procedures::start::records::{LAYOUT_VERSION, PROVED_LAYOUT_VERSION};
 use serde_json::{Value, json};
 
 use super::durable;
@@ -28,9 +28,9 @@ pub(super) struct Layout {
     pub(super) wal_dir: Option<PathBuf>,
     /// A restore, a takeover or a migration has created `member/`. Version 0.2.0 ignores this field.
     pub(super) began_with_data: bool,
-    /// The member has given way to a cluster with a conflicting log, and must serve no clients. This is
-    /// stored as a higher layout version, because releases before 0.4.0 would otherwise serve the data.
-    pub(super) has_yielded: bool,
+    /// Higher than `LAYOUT_VERSION` while the member has given way to a cluster with a conflicting log, so
+    /// that earlier releases refuse the directory.
+    pub(super) version: u64,
 }
 
 impl Layout {
@@ -38,7 +38,8 @@ impl Layout {
     pub(super) fn new(paths: &Paths) -> Self {
         // The keys of the standard hasher come from the system's random number generator.
         let id = format!("{:016x}", RandomState::new().hash_one(&paths.member));
-        Self { id, wal_dir: None, began_with_data: false, has_yielded: false }.with_wal_of(paths)
+        Self { id, wal_dir: None, began_with_data: false, version: LAYOUT_VERSION }
+            .with_wal_of(paths)
     }
 
     /// For a new `member/` that is given existing data.
@@ -58,7 +59,12 @@ impl Layout {
         let id = owner(&wal).filter(|id| !id.is_empty() && has_segments(&wal).unwrap_or(false));
         Self::read_or(
             directory,
-            id.map(|id| Self { id, wal_dir: None, began_with_data: false, has_yielded: false }),
+            id.map(|id| Self {
+                id,
+                wal_dir: None,
+                began_with_data: false,
+                version: LAYOUT_VERSION,
+            }),
         )
     }
 
@@ -71,13 +77,12 @@ impl Layout {
         };
         let fields: Value = serde_json::from_slice(&bytes).unwrap_or_default();
         let problem = match (fields["version"].as_u64(), fields["id"].as_str()) {
-            (Some(version @ (LAYOUT_VERSION | YIELDED_LAYOUT_VERSION)), Some(id)) => {
-                let has_yielded = version == YIELDED_LAYOUT_VERSION;
+            (Some(version @ LAYOUT_VERSION..=PROVED_LAYOUT_VERSION), Some(id)) => {
                 let wal_dir = fields["wal_dir"].as_str().map(PathBuf::from);
                 let began_with_data = fields["began_with_data"] == true;
-                return Ok(Some(Self { id: id.to_owned(), wal_dir, began_with_data, has_yielded }));
+                return Ok(Some(Self { id: id.to_owned(), wal_dir, began_with_data, version }));
             }
-            (Some(version), _) if version > YIELDED_LAYOUT_VERSION => {
+            (Some(version), _) if version > PROVED_LAYOUT_VERSION => {
                 "was written by a newer version of Quorra. Start that version, or restore a snapshot"
             }
             _ if substitute.is_some() => return Ok(substitute),
@@ -91,9 +96,9 @@ impl Layout {
 
     pub(super) fn write(&self, directory: &Path) -> Result<(), DataDirError> {
         let wal_dir = self.wal_dir.as_ref().map(|path| path.to_string_lossy());
-        let version = if self.has_yielded { YIELDED_LAYOUT_VERSION } else { LAYOUT_VERSION };
         let fields = json!({
-            "version": version, "id": self.id, "wal_dir": wal_dir, "began_with_data": self.began_with_data,
+            "version": self.version, "id": self.id, "wal_dir": wal_dir,
+            "began_with_data": self.began_with_data,
         });
         durable::write(&directory.join(LAYOUT), &format!("{fields}\n"))
     }
