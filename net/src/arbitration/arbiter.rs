@@ -180,9 +180,8 @@ impl Arbiter {
         let earlier = self.sightings.get(&key).filter(|it| it.is_current(now));
         let first = earlier.map_or(now, |it| it.first);
         self.sightings.insert(key, Sighting { encounter, first, last: now, pauses: None });
-        if self.sightings.len() > SIGHTINGS_MAX {
-            let ranks =
-                self.sightings.iter().map(|(key, it)| (it.encounter.is_trusted, it.last, *key));
+        let ranks = self.sightings.iter().map(|(key, it)| (it.encounter.is_trusted, it.last, *key));
+        if ranks.len() > SIGHTINGS_MAX {
             self.sightings.remove(&ranks.min().map_or(key, |(.., key)| key));
         }
     }

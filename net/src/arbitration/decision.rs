@@ -33,6 +33,7 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
     let at = if let Route::Address(at) = route { ours.listed_at(at).map(|_| at) } else { None };
     let listed = at.and_then(|at| ours.listed_at(at));
     let is_peer = listed.is_some_and(|it| it.id == other.member);
+    let is_awaited = listed.is_some_and(|it| !it.has_started);
     let is_dialed = route == Route::Call(own.member);
     let has_yielded_to_us = theirs.verdict(own.id).is_some_and(|it| it.winner == own.id);
     let is_successor = was_forced_from(theirs, ours) && !has_yielded_to_us;
@@ -46,7 +47,7 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
         None
     } else if own.cluster != other.cluster {
         let is_unused = began_empty(ours) && !own.has_data && ours.evidence.writes == 0;
-        let has_keys = listed.is_some_and(|it| !it.has_started) && theirs.evidence.holds_keys;
+        let has_keys = is_awaited && theirs.evidence.holds_keys;
         (is_unused && has_initial_members(ours) && has_keys).then_some(Cause::KeysOnInitialMember)
     } else if own.root() == other.root() {
         // A drill on a copy has a member's ID too, so only a host at a listed address is in dispute.
@@ -56,8 +57,8 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
         } else {
             // If each side had its own forced start, and one has added a host of the other, the smaller pauses.
             let is_larger = other.quorum.is_some() && size(theirs) > size(ours);
-            let is_listed = at.is_some() || matches!(route, Route::Call(_));
-            is_listed && is_larger && !is_successor && has_removed_running(theirs, ours)
+            let has_removed = if is_awaited { has_removed_any } else { has_removed_running };
+            route != Route::Link && is_larger && !is_successor && has_removed(theirs, ours)
         };
         claim(theirs, ours).filter(|_| gives_way && !was_forced_from(ours, theirs))
     } else {

@@ -114,6 +114,14 @@ fn a_forced_history_stops_for_a_proved_descendant_and_pauses_for_an_unproved_one
     let without_quorum = forced(side("key", &[4, 8, 9], &[4], 5), 2, &[1, 2]);
     assert_eq!(decide(&cluster, &without_quorum, at(4)), Serve);
 
+    // The only member that the larger sibling has removed is down.
+    let larger = forced(side("key", &[2, 10, 11, 12], &[10, 11, 12], 5), 2, &[1, 4]);
+    let mut adding = forced(side("key", &[4, 6, 7], &[6, 7], 50), 1, &[1, 2]);
+    adding.evidence.members[0].has_started = true;
+    adding.evidence.members.push(Listed::new(MemberId(8), &["8".into()], false, false));
+    assert_eq!(decide(&adding, &larger, at(8)), Pause(Cause::Quorum));
+    assert_eq!(decide(&adding, &larger, at(4)), Serve);
+
     // Two siblings have given a new member the same ID.
     let sibling = forced(side("key", &[2, 7], &[7, 2], 5), 2, &[1, 4]);
     assert_eq!(meet(&cluster, &sibling), [Serve, Pause(Cause::Quorum)]);

@@ -183,12 +183,10 @@ impl Links {
             Message::Forward(_)
             | Message::ForwardInTerm(..)
             | Message::Raft(raft::Message::ReadIndex { .. }) => None,
-            Message::Raft(raft::Message::Append { entries, commit_index, .. })
-                if !entries.is_empty() =>
-            {
+            Message::Raft(raft::Message::Append { entries, commit_index, .. }) => {
+                // Even if nothing remains, the leader needs the response to find where the logs agree.
                 entries.retain(|it| it.index <= *commit_index);
-                // An acknowledgement without progress could make the leader repeat the entries at once.
-                (!entries.is_empty()).then_some(message)
+                Some(message)
             }
             _ => Some(message),
         }
