@@ -99,7 +99,11 @@ pub async fn start<D: Directory, P: Process<D>>(
     directory: &mut D,
     flags: &Flags,
 ) -> Result<Started, Refusal<P::Error>> {
-    let facts = Facts::read(directory, |text| process.log(Level::Warning, text));
+    let mut has_lost_record = false;
+    let facts = Facts::read(directory, |text| {
+        has_lost_record = true;
+        process.log(Level::Warning, text);
+    });
     let mut facts = facts.map_err(Refusal::convert)?;
     let (step, first) = choose(process, directory, &facts, flags).await?;
     warnings(step, &facts, flags).for_each(|text| process.log(Level::Warning, text));
@@ -170,7 +174,8 @@ pub async fn start<D: Directory, P: Process<D>>(
         is_forced,
         overrule: flags.overrule,
         join: flags.join.as_ref().map(|(history, _)| *history),
-        may_be_wiped: is_first && flags.expects_wipes(),
+        // A lost record may have said that the member was paused because it had been wiped.
+        may_be_wiped: is_first && flags.expects_wipes() || has_lost_record,
     };
     Ok(Started { replica, incarnation, arbitration, is_removed, promotion })
 }
