@@ -313,7 +313,8 @@ impl Oracle<'_> {
             };
             let (earliest, latest) = self.leases.ends(lease, self.sent, now);
             let ttl = received.as_ref().map_or(0, |it| it.ttl);
-            let ttl = ttl.clamp(seconds(now, earliest), seconds(self.sent.time, latest));
+            // As in etcd, some time counts as passed even right after a renewal.
+            let ttl = ttl.clamp(seconds(now + 1, earliest), seconds(self.sent.time, latest));
             let keys = if request.keys { store.attached(id) } else { Vec::new() };
             Ok(proto::LeaseTimeToLiveResponse {
                 header,

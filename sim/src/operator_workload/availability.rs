@@ -53,7 +53,13 @@ impl OperatorWorld {
         }
         self.availability.next_check = now + INTERVAL;
         for at in 0..MACHINES {
-            let Some(process) = &self.fleet.machines[at].process else { continue };
+            let Some(process) = &self.fleet.machines[at].process else {
+                // After its restart, it may still hear what has just paused its peers.
+                let peers = self.side_of(at).map(|(it, _)| it).chain([at]);
+                let until = peers.map(|it| self.availability.excused_until[it]).max();
+                self.availability.excused_until[at] = until.unwrap_or(0);
+                continue;
+            };
             let replica = process.host.replica();
             // A removed member serves no clients in any case.
             if replica.membership().removed.contains(&replica.id()) {
