@@ -78,14 +78,18 @@ pub(super) struct Plan {
 struct Ages(Vec<(Heartbeat, Series, Duration)>);
 
 impl Ages {
-    fn of(catalog: &Catalog, own: &[Series]) -> Self {
+    /// See [`Planner::stalled_at`].
+    fn of(catalog: &Catalog, own: &[Series], stalled_at: Option<(Term, u64, u64)>) -> Self {
         let each = |series: Series| {
             catalog.heartbeats(series).map(move |beat| (beat, series, Duration::ZERO))
         };
         let mut all = Vec::from_iter(own.iter().copied().flat_map(each));
         all.sort_unstable();
+        if let Some(((last, _, age), stall)) = all.last_mut().zip(stalled_at) {
+            *age = time_since(*last, stall);
+        }
         for place in (1..all.len()).rev() {
-            let (earlier, (later, _, age)) = (all[place - 1].0, all[place]);
+            let ((earlier, series, _), (later, _, age)) = (all[place - 1], all[place]);
             let counted = match earlier.term == later.term {
                 true => earlier.uptime,
                 false => overlap(earlier, later),
@@ -94,20 +98,10 @@ impl Ages {
                 true => Duration::from_nanos(later.time.0.abs_diff(earlier.time.0)),
                 false => Duration::from_millis(later.uptime - counted),
             };
-            all[place - 1].2 = age.saturating_add(step);
+            let excess = overrun(catalog, series, earlier, later);
+            all[place - 1].2 = age.saturating_add(step).saturating_sub(excess);
         }
         Self(all)
-    }
-
-    /// Increases all ages by the time from the last heartbeat until the leader of `term` reached `uptime`.
-    ///
-    /// If that heartbeat is another leader's, only the time since the uptime `contact` counts. Until this
-    /// leader reached the target, it may have led a copy of the cluster while the other one still wrote.
-    fn advance_to(&mut self, term: Term, contact: u64, uptime: u64) {
-        let Some((last, ..)) = self.0.last().filter(|(last, ..)| last.term <= term) else { return };
-        let counted = if last.term == term { last.uptime } else { contact };
-        let passed = Duration::from_millis(uptime.saturating_sub(counted));
-        self.0.iter_mut().for_each(|(.., age)| *age = age.saturating_add(passed));
     }
 
     /// The position of the first heartbeat from which on every heartbeat has an applied index of at least
@@ -184,6 +178,30 @@ fn overlap(earlier: Heartbeat, later: Heartbeat) -> u64 {
     u64::try_from(nanos / 1_000_000).unwrap_or(0).min(later.uptime)
 }
 
+/// For how long the leader of `earlier` still led after `later`, a heartbeat of a higher term. Like
+/// [`overlap`], this needs a copy of the cluster, or a clock that has gone back. The uptime that the new
+/// leader found in `series` when it took over is certainly earlier, whatever the clocks say.
+fn overrun(catalog: &Catalog, series: Series, earlier: Heartbeat, later: Heartbeat) -> Duration {
+    if earlier.term == later.term || earlier.time <= later.time {
+        return Duration::ZERO;
+    }
+    let seen = catalog.notes_of(series).iter().find_map(|note| {
+        let Fact::Takeover(term, found) = note.fact else { return None };
+        (term == later.term && found.term == earlier.term).then_some(found.uptime)
+    });
+    let unseen = Duration::from_millis(earlier.uptime.saturating_sub(seen.unwrap_or(0)));
+    unseen.min(Duration::from_nanos(earlier.time.0.abs_diff(later.time.0)))
+}
+
+/// The time from the `last` heartbeat until the leader of `term` reached `uptime`.
+///
+/// If that heartbeat is another leader's, only the time since the uptime `contact` counts. Until this
+/// leader reached the target, it may have led a copy of the cluster while the other one still wrote.
+fn time_since(last: Heartbeat, (term, contact, uptime): (Term, u64, u64)) -> Duration {
+    let counted = if last.term == term { last.uptime } else { contact };
+    Duration::from_millis(if last.term <= term { uptime.saturating_sub(counted) } else { 0 })
+}
+
 /// The first entry that a full backup lacks.
 fn after(full: &Piece) -> Index {
     Index(full.end.index.0.saturating_add(1))
@@ -213,10 +231,7 @@ impl Planner<'_> {
             own = Vec::from_iter(self.catalog.all_series());
             own.retain(|series| series.cluster == self.current.cluster);
         }
-        let mut ages = Ages::of(self.catalog, &own);
-        if let Some((term, contact, uptime)) = self.stalled_at {
-            ages.advance_to(term, contact, uptime);
-        }
+        let ages = Ages::of(self.catalog, &own, self.stalled_at);
         let [fulls, intact] = [self.catalog, self.intact].map(|catalog| {
             let mut fulls = Vec::from_iter(own.iter().flat_map(|it| catalog.fulls(*it)).copied());
             fulls.sort_by_key(|full| (full.end.index, full.series == self.current));

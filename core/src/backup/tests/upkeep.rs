@@ -123,3 +123,19 @@ fn the_time_in_which_a_copy_has_led_beside_the_original_counts_once() {
     target.stall = None;
     assert_eq!(target.live(keeping(5, 0, 0)).restorable_from, Some(hours(5)));
 }
+
+#[test]
+fn a_late_heartbeat_of_the_original_does_not_shorten_the_window_of_a_copy() {
+    let mut target = Target::labelled(1, 1);
+    (0..8).for_each(|_| _ = target.live(keeping(5, 0, 0)));
+    let original = target.point;
+    target.note(Fact::Takeover(Term(2), target.catalog().extent(target.series)));
+    target.term = Term(2);
+    (0..2).for_each(|_| _ = target.live(keeping(5, 0, 0)));
+    let copy = core::mem::replace(&mut target.point, original);
+    target.heartbeat(2 * 3_600);
+    target.point = copy;
+    let found = target.audit(keeping(5, 0, 0));
+    assert!(!found.is_contested);
+    assert_eq!(found.restorable_from, Some(hours(6)));
+}
