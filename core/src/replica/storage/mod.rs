@@ -134,7 +134,9 @@ impl Storage {
     }
 
     fn is_held_back(&self, raft: &Raft) -> bool {
-        self.outvoted.holds_back(raft)
+        // The first checkpoint must not precede the WAL, or a restart would take the WAL for lost.
+        !self.has_log() && self.transfers.checkpoints.published().is_none()
+            || self.outvoted.holds_back(raft)
             || self.loading.is_some()
             || self.overruled_at.is_some()
             || self.peer_starts.waits_until().is_some()
