@@ -85,7 +85,8 @@ impl Checker {
         } else {
             Rc::make_mut(&mut state.v3).origin = Origin {
                 milliseconds: command.stamp.0 / 1_000_000,
-                is_expiry: matches!(command.body, Body::LeaseRevoke { expired: Some(_), .. }),
+                is_by_cluster: caller == Caller::Member
+                    || matches!(command.body, Body::LeaseRevoke { expired: Some(_), .. }),
                 user: caller.name().map(Rc::from),
             };
         }

@@ -185,7 +185,7 @@ fn row(store: &Store, kv: &KeyValue) -> Row {
         size,
         time: origin.milliseconds,
         by: origin.user.as_deref().unwrap_or_default().into(),
-        by_cluster: origin.is_expiry,
+        by_cluster: origin.is_by_cluster,
         ..Row::default()
     }
 }

@@ -32,7 +32,8 @@ fn header(revision: i64) -> Option<ResponseHeader> {
 #[derive(Clone, Default)]
 pub(super) struct Origin {
     pub(super) milliseconds: i64,
-    pub(super) is_expiry: bool,
+    /// A lease has expired, or a member has cleaned up after an abandoned call.
+    pub(super) is_by_cluster: bool,
     pub(super) user: Option<Rc<str>>,
 }
 

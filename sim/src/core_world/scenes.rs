@@ -3,6 +3,7 @@
 //! Each scene begins and ends with a settled cluster, in which all members follow one leader and have caught
 //! up. A scene uses ordinary faults and client requests, and the usual checkers apply.
 
+use quorra_core::disk::Lane;
 use quorra_core::format::Level;
 use quorra_core::replica::{Effect, Effects, Input, PlacementPolicy, Read, Replica, Request};
 use quorra_core::store::command::Body;
@@ -97,6 +98,10 @@ impl CoreWorld {
         let Some((leader, follower)) = self.cast("a write waits for a leader") else {
             return Ok(());
         };
+        // A write that began while the disks were slow is still slow, and can delay the WAL's preallocation.
+        self.run_until(|world| {
+            world.members.iter().all(|it| it.disk.running(Lane::Bulk).next().is_none())
+        })?;
         self.crash(leader, Crash::Process);
         let request = self.workload.v2_probe();
         let write = self.witness(follower, request);

@@ -43,6 +43,11 @@ const TABLE: &[Row] = &[
     // A restored member reconnects when it learns the history ID that distinguishes the restored cluster from
     // the original, because its earlier handshakes have not confirmed that ID.
     (&["needs a new handshake"], 5, &[(Any, &[Fork, Damage]), (Own, &[Restored])]),
+    (
+        &["wait until a quorum has the same history"],
+        5,
+        &[(Any, &[Fork, Damage]), (Listed, &[Restored])],
+    ),
     (&["history", "serves clients again"], 5, &[(Any, &[Fork, Damage])]),
     (&["cluster ID mismatch"], 0, &[(Any, &[Fork]), (Own, &[HostileClient])]),
     (&["cannot read a message from peer"], 0, &[(Own, &[HostileClient])]),

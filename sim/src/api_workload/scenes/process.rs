@@ -23,9 +23,12 @@ impl Session<'_> {
         let ballast = "m".repeat(50_000);
         self.send_v2(v2::Request::new("PUT", "/ballast", "value", &ballast));
         self.settle()?;
-        for (per_mille, is_short) in [(1_000, false), (1_001, true), (951, true), (950, false)] {
-            self.use_memory(per_mille, is_short)?;
-        }
+        self.use_memory(1_000, false)?;
+        let before = self.server.replica().state().bytes();
+        self.use_memory(1_001, true)?;
+        // An automatic compaction may have shrunk the stores meanwhile.
+        self.use_memory(951, self.server.replica().state().bytes() > before - before / 20)?;
+        self.use_memory(950, false)?;
         self.use_memory(1_010, true)?;
         let full = self.server.replica().state().bytes();
         self.send_v2(v2::Request::new("DELETE", "/ballast", "dir", "false"));
