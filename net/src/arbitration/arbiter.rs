@@ -150,12 +150,8 @@ impl Arbiter {
         if ours.profile.standing.is_final() {
             self.record.describe(ours.profile.id);
         }
-        let believes_callers =
-            ours.evidence.members.len() == 1 && !ours.profile.is_forced() && !peers.has_peer_secret;
-        self.review(now, &ours, believes_callers);
-        if self.apply_overrule(&ours.profile) {
-            self.review(now, &ours, believes_callers);
-        }
+        self.review(now, &ours, peers.has_peer_secret);
+        self.apply_overrule(&ours.profile);
         ours.profile.service = self.service();
         self.record.was_suspended = ours.profile.service == Service::Suspended
             || self.record.was_suspended && now < self.started + SILENCE;
@@ -204,8 +200,9 @@ impl Arbiter {
     }
 
     /// Takes over the verdicts of peers and of the operator, and decides about each other history.
-    fn review(&mut self, now: Instant, ours: &Announcement, believes_callers: bool) {
+    fn review(&mut self, now: Instant, ours: &Announcement, has_secret: bool) {
         let (own, record) = (&ours.profile, &mut self.record);
+        let believes_callers = ours.evidence.members.len() == 1 && !own.is_forced() && !has_secret;
         self.has_serving_peer = false;
         for sighting in self.sightings.values_mut() {
             sighting.pauses = None;
@@ -240,8 +237,9 @@ impl Arbiter {
                     sighting.pauses = Some(Cause::Overruled);
                 }
                 (_, Decision::Stop(found_at)) if is_trusted => {
-                    let proof = Successor { id: rival.id, found_at, applied: own.standing.applied };
-                    record.add_successor(rival, proof);
+                    let (id, applied) = (rival.id, own.standing.applied);
+                    let members = theirs.evidence.members.iter().map(|it| it.id).collect();
+                    record.add_successor(rival, Successor { id, found_at, members, applied });
                 }
                 (_, Decision::Pause(cause)) => sighting.pauses = Some(cause),
                 _ => {}
@@ -250,15 +248,14 @@ impl Arbiter {
     }
 
     /// Reverses every verdict against this history, if `--overrule-history` names one that it gives way to.
-    fn apply_overrule(&mut self, own: &Profile) -> bool {
-        let Some(named) = self.overrule.filter(|_| own.standing.is_final()) else { return false };
+    fn apply_overrule(&mut self, own: &Profile) {
+        let Some(named) = self.overrule.filter(|_| own.standing.is_final()) else { return };
         let stored = self.record.disputes.iter().filter(|it| it.is_lost());
         let mut winners = Vec::from_iter(stored.map(|it| (it.rival.clone(), None)));
         let pausing = self.sightings.values().filter(|it| it.pauses.is_some());
         let theirs = pausing.map(|it| &it.encounter.announcement).find(|it| it.profile.id == named);
         winners.extend(theirs.map(|it| (it.profile.clone(), it.verdict(own.id))));
-        let applies = winners.iter().any(|(rival, _)| rival.id == named);
-        if applies {
+        if winners.iter().any(|(rival, _)| rival.id == named) {
             winners.iter().for_each(|(rival, offered)| self.record.overrule(own, rival, *offered));
         }
         // Mark the flag as used even if a peer with the same flag has reversed the verdict first. Otherwise
@@ -266,7 +263,6 @@ impl Arbiter {
         if self.record.verdict(named).is_some_and(|it| it.winner == own.id) {
             self.record.overruled = self.overrule.take();
         }
-        applies
     }
 
     /// One explanation for each other history that the operator must know of, the most urgent first.
@@ -307,7 +303,7 @@ fn adopt_verdicts(record: &mut Record, ours: &Announcement, peer: &Announcement)
         if verdict.is_operators() {
             record.add(rival, *verdict);
         } else if let Some(proof) = proof.filter(|it| !it.is_outdated(ours)) {
-            record.add_successor(rival, *proof);
+            record.add_successor(rival, proof.clone());
         }
     }
 }

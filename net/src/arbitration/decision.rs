@@ -39,7 +39,9 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
     let is_successor = was_forced_from(theirs, ours) && !has_yielded_to_us;
     // Being forced from this history is not enough: an old copy of the data may just have got a member's
     // address. The other side must be that very member, or have removed one of the current members.
-    if let Some(at) = at.filter(|_| is_successor && (is_peer || has_removed_any(theirs, ours))) {
+    let replaced = at.filter(|_| is_successor && (is_peer || has_removed_any(theirs, ours)));
+    // A member that this history has removed may be a leftover, so its forced start can only cause a pause.
+    if let Some(at) = replaced.filter(|_| !has_removed_any(ours, theirs)) {
         return Decision::Stop(at);
     }
     let size = |it: &Announcement| (it.profile.voters, it.evidence.members.len(), it.profile.id);
@@ -57,8 +59,11 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
         } else {
             // If each side had its own forced start, and one has added a host of the other, the smaller pauses.
             let is_larger = other.quorum.is_some() && size(theirs) > size(ours);
-            let has_removed = if is_awaited { has_removed_any } else { has_removed_running };
-            route != Route::Link && is_larger && !is_successor && has_removed(theirs, ours)
+            let is_adding = theirs.evidence.members.iter().any(|it| !it.has_started);
+            let is_added = if matches!(route, Route::Call(_)) { is_adding } else { is_awaited };
+            let has_removed = if is_added { has_removed_any } else { has_removed_running };
+            let is_claimed = route != Route::Link && is_larger && has_removed(theirs, ours);
+            if is_successor { replaced.is_some() } else { is_claimed }
         };
         claim(theirs, ours).filter(|_| gives_way && !was_forced_from(ours, theirs))
     } else {

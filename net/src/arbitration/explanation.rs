@@ -4,7 +4,6 @@ use super::Record;
 use super::decision::Cause;
 use super::profile::{Announcement, Profile, Service};
 
-/// The outcome of a conflict between two histories.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     /// This member serves no clients.
@@ -71,17 +70,15 @@ impl Explanation {
             (Vec::from_iter(losers.iter().map(|it| &*it.name)).join(" and "), &winner.name);
         let subject = if losers.len() > 1 { format!("Each of {names}") } else { names.clone() };
         let mut summary = format!("{subject} serves no clients");
-        let mut advice = String::from("No data is deleted.");
+        let mut advice = format!("No data is deleted. If {other} ");
         if has_yielded {
             summary += &format!(", because its history has yielded to that of {other}");
             advice += &format!(
-                " If {other} was removed from a cluster that still serves, only stop it and restart {names}."
+                "was removed from a cluster that still serves, only stop it and restart {names}."
             );
         } else {
             summary += &format!(" while it hears {other}, which has another history");
-            advice += &format!(
-                " If {other} and its peers are leftovers, stop them, which ends the pause."
-            );
+            advice += "and its peers are leftovers, stop them, which ends the pause.";
         }
         if winner.quorum.is_none() {
             advice += &format!(

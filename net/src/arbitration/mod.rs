@@ -12,7 +12,7 @@
 //!   `--force-new-cluster`, or an operator's decision. The member stores it in its [`Record`], and passes it
 //!   on. Its history has then *yielded*. Verdicts are ordered, and every member keeps the greatest for a pair
 //!   of histories, so an operator overrules one by making a greater one. A proof is void if the member had
-//!   only missed the removal of the address at which it found the other history.
+//!   only missed the removal of the forced member, or of the address at which it found the other history.
 //!
 //! A member that has paused or stopped serves no clients, but still takes part in Raft. If it has paused or
 //! holds a proof, it commits no writes for peers that have not heard of that, and still serve.
@@ -82,7 +82,7 @@ pub(crate) struct Contacts {
 /// How an announcement has arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Route {
-    /// In the handshake of an incoming connection. The caller expects to reach the member with the given ID.
+    /// In a caller's handshake with the member of the given ID. That can be a peer, which has forwarded it.
     Call(MemberId),
     /// From a member's peer URL, while that member is not connected from elsewhere.
     Address(Address),

@@ -17,7 +17,6 @@ pub(super) const MEMBERS_MAX: usize = 64;
 const TEXT_CHARS_MAX: usize = 256;
 const URLS_MAX: usize = 4;
 
-/// Whether a member serves clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Service {
     Serving,
@@ -99,7 +98,6 @@ impl Profile {
         }
     }
 
-    /// What follows from the replica's state.
     pub(super) fn of(replica: &Replica) -> Self {
         let (state, membership, own) = (replica.state(), replica.membership(), replica.member());
         let urls = own.map_or(&[][..], |own| &own.peer_urls);

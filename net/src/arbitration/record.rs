@@ -4,6 +4,7 @@
 //! depend on the cluster's format level.
 
 use quorra_core::history::HistoryId;
+use quorra_core::identity::MemberId;
 use quorra_core::replica::Replica;
 use serde::{Deserialize, Serialize};
 
@@ -54,18 +55,21 @@ impl Dispute {
 }
 
 /// A history that was proved to have been forced from this one, and to respond at a member's address.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Successor {
     pub(super) id: HistoryId,
     pub(crate) found_at: Address,
+    pub(crate) members: Vec<MemberId>,
     /// The applied index of the member list that had this address.
     pub(crate) applied: u64,
 }
 
 impl Successor {
-    /// Whether this member has a later member list, which lacks the address.
+    /// Whether this member has a later member list, which lacks the address or has removed one of `members`.
     pub(super) fn is_outdated(&self, member: &Announcement) -> bool {
-        member.profile.standing.applied > self.applied && member.listed_at(self.found_at).is_none()
+        let lacks_one = member.listed_at(self.found_at).is_none()
+            || self.members.iter().any(|id| member.evidence.removed.contains(id));
+        lacks_one && member.profile.standing.applied > self.applied
     }
 }
 

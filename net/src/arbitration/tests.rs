@@ -46,7 +46,7 @@ fn at(id: u64) -> Route {
 
 /// The proof that `rival` responds at the address of member 1, as of log index 9.
 fn found(rival: &Profile) -> Successor {
-    Successor { id: rival.id, found_at: address(1), applied: 9 }
+    Successor { id: rival.id, found_at: address(1), members: vec![MemberId(9)], applied: 9 }
 }
 
 /// Each side's decision when it finds the other at an address from its member list.
@@ -94,7 +94,9 @@ fn a_forced_history_stops_for_a_proved_descendant_and_pauses_for_an_unproved_one
     };
     assert_eq!(decisions(4, &[HistoryId(1).marker().0]), [Stop(address(4)), Serve]);
     assert_eq!(decisions(4, &[1, 2, 6]), [Stop(address(4)), Serve]);
-    assert_eq!(decisions(2, &[4, 6]), [Stop(address(4)), Serve]);
+    assert_eq!(decisions(9, &[4, 6]), [Stop(address(4)), Serve]);
+    // The cluster has removed member 2.
+    assert_eq!(decisions(2, &[4, 6]), [Pause(Cause::Quorum), Serve]);
     assert_eq!(decisions(4, &[1, 2]), [Pause(Cause::Quorum), Serve]);
     assert_eq!(decisions(2, &[1, 4]), [Serve, Pause(Cause::Quorum)]);
     let smaller = forced(side("key", &[2], &[2], 99), 2, &[1, 4]);
@@ -154,7 +156,10 @@ fn a_verdict_ends_when_the_later_lists_of_a_member_and_its_peer_lack_the_address
         it
     };
     let (rival, removed) = (side("winner", &[1], &[1], 0).profile, member(4, "1", 10));
+    let mut without_forced = member(1, "1", 10);
+    without_forced.evidence.removed.push(MemberId(9));
     let rows = [
+        (without_forced, false),
         (member(1, "1", 10), true),
         (member(4, "1", 8), true),
         (member(1, "moved", 10), false),

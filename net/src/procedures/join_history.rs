@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 
 use quorra_core::history::HistoryId;
+use quorra_core::identity::MemberId;
 use quorra_core::replica::Bootstrap;
 use quorra_core::store::membership::Member;
 
@@ -83,10 +84,10 @@ async fn find_serving(
 
 /// Whether this member has yielded only because it missed a removal or a change of address. That is so if a
 /// peer still serves the member's history at one of `urls`, and has a later member list. That list has this
-/// member (`is_own`), but no address at which this member found a forced history.
+/// member (`is_own`), but lacks each forced history's members, or the address at which this member found it.
 ///
 /// Such a member must not join the forced history. Its peers would find that history at the member's address,
-/// and yield too.
+/// and stop serving too.
 pub(super) async fn has_missed_removal(
     environment: &impl Environment,
     record: &Record,
@@ -100,11 +101,11 @@ pub(super) async fn has_missed_removal(
                 |it: &Member| it.peer_urls.iter().any(|url| Address::new(it.id, url) == at);
             peer.members.iter().any(has_url)
         };
+        let lists_any = |ids: &[MemberId]| peer.members.iter().any(|it| ids.contains(&it.id));
         peer.members.iter().any(&is_own)
-            && record
-                .successors
-                .iter()
-                .all(|it| peer.applied > Some(it.applied) && !lists(it.found_at))
+            && record.successors.iter().all(|it| {
+                peer.applied > Some(it.applied) && !(lists(it.found_at) && lists_any(&it.members))
+            })
     })
 }
 

@@ -125,6 +125,13 @@ impl OperatorWorld {
         let is_counted = self
             .side_of(at)
             .any(|(_, id)| list.members.contains_key(&id) || list.removed.contains(&id));
-        (is_counted || is_forced_peer) && (has_more || self.runs_with_quorum(rival, |_| true))
+        // The member that a separately forced cluster has removed may be down while one side adds a host.
+        let is_sibling = ours.state().cluster_key() == theirs.state().cluster_key()
+            && ours.membership().members.keys().any(|it| list.removed.contains(it))
+            && [ours.membership(), list]
+                .iter()
+                .any(|it| it.members.values().any(|it| it.client_urls.is_empty()));
+        (is_counted || is_forced_peer || is_sibling)
+            && (has_more || self.runs_with_quorum(rival, |_| true))
     }
 }

@@ -103,15 +103,17 @@ impl OperatorWorld {
         Ok(())
     }
 
-    /// Whether one machine's history was forced from the other's, whose member list lacks its address. A
-    /// verdict that rested on an earlier list has then ended.
+    /// Whether one machine's history was forced from the other's, whose member list lacks its address or
+    /// the forced member. A verdict that rested on an earlier list has then ended.
     fn is_unlisted(&self, [one, other]: [usize; 2]) -> bool {
         [(one, other), (other, one)].into_iter().any(|(ancestor, forced)| {
             let histories = self.services[forced].history.zip(self.services[ancestor].history);
             histories.is_some_and(|(child, parent)| self.availability.descends(child, parent))
                 && self.fleet.machines[ancestor].replica().is_some_and(|it| {
                     let mut members = it.membership().members.values();
+                    let theirs = self.fleet.machines[forced].replica();
                     !members.any(|it| it.peer_urls.contains(&peer_url(forced)))
+                        || theirs.is_some_and(|theirs| has_removed_any(it, theirs))
                 })
         })
     }
@@ -147,18 +149,17 @@ impl OperatorWorld {
         };
         let key = ours.state().cluster_key()?;
         if Some(key) == theirs.state().cluster_key() {
-            let has_removed =
-                ours.membership().members.keys().any(|it| theirs.membership().removed.contains(it));
             let is_replaced = listed(ours, winner)
-                .is_some_and(|id| has_removed || id == theirs.id())
+                .is_some_and(|id| has_removed_any(theirs, ours) || id == theirs.id())
                 && self.availability.descends(other, own);
             let is_claimed = listed(ours, winner) == Some(theirs.id())
                 && !self.availability.descends(own, other)
-                && self.runs_with_quorum(loser, |it| self.is_in_reach(loser, it))
+                && self.runs_with_quorum(loser, |it| self.is_in_reach(loser, it));
+            let pauses = (is_replaced || is_claimed)
                 && self.runs_with_quorum(winner, |it| self.is_in_reach(winner, it));
-            return is_replaced
+            return (is_replaced && !has_removed_any(ours, theirs))
                 .then_some(Promise::Lasting)
-                .max(is_claimed.then_some(Promise::WhileHeard));
+                .max(pauses.then_some(Promise::WhileHeard));
         }
         // The two have different cluster keys (shared secrets), so the loser cannot authenticate a connection
         // from the winner. It therefore cannot learn over that connection that the operator has used
@@ -178,4 +179,8 @@ impl OperatorWorld {
             has_more || self.runs_with_quorum(winner, |it| self.is_in_reach(winner, it));
         (hears && is_counted && has_claim).then_some(Promise::WhileHeard)
     }
+}
+
+fn has_removed_any(one: &Replica, other: &Replica) -> bool {
+    other.membership().members.keys().any(|it| one.membership().removed.contains(it))
 }

@@ -321,6 +321,29 @@ fn a_forced_host_pauses_if_it_adds_a_member_of_a_larger_recovery() {
 }
 
 #[test]
+fn all_members_of_a_recovery_pause_if_a_larger_one_adds_one_of_them() {
+    let mut s = forced();
+    s.set(0, Flag::ForceNewCluster(false));
+    (3..5).for_each(|at| s.join(at));
+    let (smaller, larger) = ([0, 3, 4], [1, 5, 6]);
+    smaller.into_iter().for_each(|at| s.kill(at));
+    s.set(1, Flag::ForceNewCluster(true));
+    s.restart(1);
+    s.put(1, "key", "larger");
+    (5..7).for_each(|at| s.join(at));
+    s.add_learner(4);
+    smaller.into_iter().for_each(|at| s.restart(at));
+    s.wait(seconds(10));
+    smaller.into_iter().for_each(|at| s.expect_unavailable(at));
+    larger.into_iter().for_each(|at| s.expect(at, "key", "larger"));
+    s.kill(0);
+    s.wait(seconds(15));
+    (3..5).for_each(|at| s.expect_unavailable(at));
+    larger.into_iter().for_each(|at| s.kill(at));
+    (3..5).for_each(|at| s.expect(at, "key", "forced"));
+}
+
+#[test]
 fn an_old_copy_that_is_not_forced_again_pauses_none_of_its_successors() {
     for earlier_starts in 0..2 {
         let mut s = Scenario::start(1);
@@ -455,6 +478,33 @@ fn a_member_that_missed_a_removal_does_not_join_the_removed_host() {
     s.kill(2);
     s.restart(1);
     s.expect(1, "key", "value");
+}
+
+#[test]
+fn a_cluster_only_pauses_if_a_member_has_joined_a_removed_host_in_its_absence() {
+    let (mut s, cluster) = (removed_while_stopped(), [0, 3, 4]);
+    s.wait(seconds(1));
+    cluster.into_iter().for_each(|at| s.kill(at));
+    force_removed_host(&mut s);
+    s.restart(1);
+    s.join_history(1);
+    s.expect(1, "key", "forced");
+    cluster.into_iter().for_each(|at| s.restart(at));
+    s.wait(seconds(10));
+    cluster.into_iter().for_each(|at| s.expect_unavailable(at));
+    s.kill(1);
+    cluster.into_iter().for_each(|at| s.expect(at, "key", "value"));
+}
+
+#[test]
+fn a_cluster_only_pauses_if_it_adds_a_removed_host_that_was_forced() {
+    let mut s = removed_while_stopped();
+    s.add_learner(2);
+    force_removed_host(&mut s);
+    s.wait(seconds(10));
+    [0, 3, 4].into_iter().for_each(|at| s.expect_unavailable(at));
+    s.kill(2);
+    [0, 3, 4].into_iter().for_each(|at| s.expect(at, "key", "value"));
 }
 
 #[test]

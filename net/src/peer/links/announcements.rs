@@ -15,7 +15,7 @@ use std::collections::VecDeque;
 
 use bytes::BytesMut;
 use quorra_core::codec::DecodeError;
-use quorra_core::history::{Conflict, HistoryId, Standing};
+use quorra_core::history::{Conflict, HistoryId, Stage, Standing};
 use quorra_core::identity::{ClusterId, MemberId};
 use quorra_core::peer_key::Proof;
 use quorra_core::raft;
@@ -30,7 +30,7 @@ use crate::arbitration::{
     Announcement, Arbiter, Contacts, Dispute, Encounter, Profile, Route, Service,
 };
 use crate::machine::ConnectionId;
-use crate::peer::codes::message::ANNOUNCEMENT;
+use crate::peer::codes::message::{ANNOUNCEMENT, FORWARDED_ANNOUNCEMENT};
 use crate::peer::control::{self, Fields};
 use crate::peer::frame::{self, Frame, Kind};
 use crate::peer::handshake::{Hello, Lane};
@@ -48,6 +48,16 @@ const RESPONSE: &[u8] = b"announcement";
 pub(super) struct Sealed {
     content: Vec<u8>,
     proof: Option<Proof>,
+}
+
+impl Sealed {
+    fn decode(&self) -> Option<Announcement> {
+        let mut fields = Fields(&self.content);
+        let mut it = fields.take::<Announcement>().ok()?;
+        it.evidence =
+            fields.take().unwrap_or_else(|_| Announcement::from(it.profile.clone()).evidence);
+        Some(it)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -118,12 +128,34 @@ impl Links {
     }
 
     fn announce_on(&mut self, now: Instant, lanes: &[Lane]) {
+        for connection in self.announcement_receivers(lanes) {
+            self.put_announcement(now, connection);
+        }
+    }
+
+    /// The open connections to the peers of this member's history that understand announcements.
+    fn announcement_receivers(&self, lanes: &[Lane]) -> Vec<ConnectionId> {
         let open = self.connections.iter().filter(|(_, it)| {
             let is_chosen = matches!(it.role, Role::Outgoing(_, lane) if lanes.contains(&lane));
             is_chosen && it.open && it.announced == Announced::Same
         });
-        for connection in Vec::from_iter(open.map(|(id, _)| *id)) {
-            self.put_announcement(now, connection);
+        open.map(|(id, _)| *id).collect()
+    }
+
+    /// While this member is paused, passes a caller's announcement on to the peers, which the caller may not
+    /// list. Each decides by its own member list, and none forwards it again, so all pauses end with the calls.
+    ///
+    /// Only a history with this member's cluster key is passed on. Any other one may be a leftover that lists
+    /// this host's address, and must not pause more than this host.
+    fn forward_announcement(&mut self, now: Instant, sealed: &Sealed) {
+        let is_paused = matches!(self.announcements.decisions, Some((Service::Suspended, ..)));
+        let Stage::Member { root, id } = self.standing.stage else { return };
+        let is_related =
+            |it: Announcement| it.profile.root() == root.id() && Some(it.profile.id) != id;
+        if is_paused && sealed.decode().is_some_and(is_related) {
+            for connection in self.announcement_receivers(&[Lane::Control]) {
+                self.put_sealed(now, connection, FORWARDED_ANNOUNCEMENT, sealed);
+            }
         }
     }
 
@@ -257,9 +289,12 @@ impl Links {
 
     fn put_announcement(&mut self, now: Instant, connection: ConnectionId) {
         let Some(found) = self.connections.get(&connection) else { return };
-        let message = (ANNOUNCEMENT, self.seal(RESPONSE, &found.hello));
+        self.put_sealed(now, connection, ANNOUNCEMENT, &self.seal(RESPONSE, &found.hello));
+    }
+
+    fn put_sealed(&mut self, now: Instant, connection: ConnectionId, code: u32, sealed: &Sealed) {
         self.put(now, connection, |out| {
-            frame::put(out, Kind::Control, |out| control::put(out, &message));
+            frame::put(out, Kind::Control, |out| control::put(out, &(code, sealed)));
         });
     }
 
@@ -279,7 +314,10 @@ impl Links {
             return self.report(implied, Route::Call(hello.to), is_trusted);
         };
         let is_trusted = is_trusted || self.is_proven(&sealed, CALL, &hello.to.0.to_le_bytes());
-        self.open_sealed(connection, sealed, Route::Call(hello.to), is_trusted);
+        if is_trusted {
+            self.forward_announcement(now, &sealed);
+        }
+        self.open_sealed(connection, &sealed, Route::Call(hello.to), is_trusted);
         self.put_announcement(now, connection);
     }
 
@@ -291,11 +329,12 @@ impl Links {
         frame: &Frame,
     ) -> Result<(), DecodeError> {
         let mut fields = Fields(&frame.content);
-        if frame.kind != Kind::Control || fields.take::<u32>()? != ANNOUNCEMENT {
+        let code = if frame.kind == Kind::Control { fields.take::<u32>()? } else { return Ok(()) };
+        if ![ANNOUNCEMENT, FORWARDED_ANNOUNCEMENT].contains(&code) {
             return Ok(());
         }
         let Some(found) = self.connections.get(&connection) else { return Ok(()) };
-        let sealed = fields.take()?;
+        let sealed: Sealed = fields.take()?;
         let (route, is_trusted) = match found.role {
             Role::Outgoing(id, _) => {
                 let is_listed = self.is_at_listed_address(id) && !self.keys.is_given();
@@ -315,8 +354,12 @@ impl Links {
             }
             _ => return Ok(()),
         };
-        self.open_sealed(connection, sealed, route, is_trusted);
-        self.disconnect_foreign(now);
+        if code == ANNOUNCEMENT {
+            self.open_sealed(connection, &sealed, route, is_trusted);
+            self.disconnect_foreign(now);
+        } else if let Role::Incoming(peer, _) = found.role {
+            self.report(sealed.decode(), Route::Call(peer), is_trusted);
+        }
         Ok(())
     }
 
@@ -349,16 +392,11 @@ impl Links {
     fn open_sealed(
         &mut self,
         connection: ConnectionId,
-        sealed: Sealed,
+        sealed: &Sealed,
         route: Route,
         is_trusted: bool,
     ) {
-        let mut fields = Fields(&sealed.content);
-        let mut announcement = fields.take::<Announcement>().ok();
-        if let Some(it) = &mut announcement {
-            it.evidence =
-                fields.take().unwrap_or_else(|_| Announcement::from(it.profile.clone()).evidence);
-        }
+        let announcement = sealed.decode();
         let histories =
             announcement.as_ref().map(|it| it.profile.id).zip(self.announcements.history);
         let is_other = histories.is_some_and(|(theirs, ours)| theirs != ours);
