@@ -44,7 +44,7 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
     if let Some(at) = replaced.filter(|_| !has_removed_any(ours, theirs)) {
         return Decision::Stop(at);
     }
-    let size = |it: &Announcement| (it.profile.voters, it.evidence.members.len(), it.profile.id);
+    let size = |it: &Announcement| (it.profile.voters, it.evidence.writes, it.profile.id);
     let cause = if other.service == Service::Yielded {
         None
     } else if own.cluster != other.cluster {

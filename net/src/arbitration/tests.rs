@@ -124,6 +124,12 @@ fn a_forced_history_stops_for_a_proved_descendant_and_pauses_for_an_unproved_one
     assert_eq!(decide(&adding, &larger, at(8)), Pause(Cause::Quorum));
     assert_eq!(decide(&adding, &larger, at(4)), Serve);
 
+    // A drill on an old copy has as many voters, and has added a host of the cluster as a learner.
+    let mut drill = forced(side("key", &[2, 10, 11], &[2, 10, 11], 5), 2, &[1, 4]);
+    drill.evidence.members.push(Listed::new(MemberId(12), &["12".into()], false, false));
+    assert_eq!(decide(&cluster, &drill, Route::Call(MemberId(12))), Serve);
+    assert_eq!(decide(&drill, &cluster, at(12)), Pause(Cause::Quorum));
+
     // Two siblings have given a new member the same ID.
     let sibling = forced(side("key", &[2, 7], &[7, 2], 5), 2, &[1, 4]);
     assert_eq!(meet(&cluster, &sibling), [Serve, Pause(Cause::Quorum)]);

@@ -329,7 +329,7 @@ fn all_members_of_a_recovery_pause_if_a_larger_one_adds_one_of_them() {
     smaller.into_iter().for_each(|at| s.kill(at));
     s.set(1, Flag::ForceNewCluster(true));
     s.restart(1);
-    s.put(1, "key", "larger");
+    (0..3).for_each(|_| _ = s.put(1, "key", "larger"));
     (5..7).for_each(|at| s.join(at));
     s.add_learner(4);
     smaller.into_iter().for_each(|at| s.restart(at));
