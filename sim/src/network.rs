@@ -95,6 +95,11 @@ impl Network {
         arrivals
     }
 
+    /// When all messages that have been sent will have arrived, apart from duplicates.
+    pub(crate) fn drained_at(&self) -> u64 {
+        self.newest.values().copied().max().unwrap_or(0)
+    }
+
     /// Whether a connection is up between two seats.
     #[must_use]
     pub fn is_connected(&self, a: usize, b: usize) -> bool {

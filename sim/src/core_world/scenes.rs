@@ -102,12 +102,14 @@ impl CoreWorld {
         self.run_until(|world| {
             world.members.iter().all(|it| it.disk.running(Lane::Bulk).next().is_none())
         })?;
+        // Likewise, new messages queue behind those that a slow link has delayed before it was healed.
+        let drained_at = self.network.drained_at();
         self.crash(leader, Crash::Process);
         let request = self.workload.v2_probe();
         let write = self.witness(follower, request);
         self.run_until(|world| world.leader().is_some() || world.waiting.is_empty())?;
         let patience = self.swarm.knobs.election_timeout + self.swarm.disk_latency.1 * 10;
-        let (elected, deadline) = (self.leader(), self.now + nanos(patience));
+        let (elected, deadline) = (self.leader(), self.now.max(drained_at) + nanos(patience));
         self.run_until(|world| world.waiting.is_empty() || world.now >= deadline)?;
         let is_open = matches!(self.outcome(write), Outcome::Open);
         Rule::Prompt.require(!is_open || self.leader() != elected, || {
