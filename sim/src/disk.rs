@@ -170,7 +170,7 @@ pub struct Disk {
     lacks_log: bool,
     /// See [`Self::suffer`].
     has_suffered: bool,
-    /// The checkpoints of which a write was lost or misdirected.
+    /// The checkpoints of which a write was lost, misdirected or refused.
     miswritten: BTreeSet<File>,
     /// See [`Self::has_failed`].
     has_failed: bool,

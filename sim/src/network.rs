@@ -54,6 +54,8 @@ pub struct Network {
     slow: BTreeMap<Link, Duration>,
     connected: BTreeSet<Link>,
     newest: BTreeMap<Link, u64>,
+    /// The last arrival of a message that was sent while the link was slow, or of its duplicate.
+    delayed_until: BTreeMap<Link, u64>,
     chance: Chance,
 }
 
@@ -67,6 +69,7 @@ impl Network {
             slow: BTreeMap::new(),
             connected: BTreeSet::new(),
             newest: BTreeMap::new(),
+            delayed_until: BTreeMap::new(),
             chance,
         }
     }
@@ -92,7 +95,17 @@ impl Network {
         if repeatable && self.chance.per_mille(self.weather.duplicates) {
             arrivals.push(arrival + self.chance.between(1, 2_000_000_000));
         }
+        if !extra.is_zero() {
+            let until = self.delayed_until.entry(link).or_default();
+            *until = arrivals.iter().copied().fold(*until, u64::max);
+        }
         arrivals
+    }
+
+    /// Whether a message that a slow link has delayed is still on its way from or to this seat.
+    pub(crate) fn has_delayed_message(&self, now: u64, seat: usize) -> bool {
+        let mut links = self.delayed_until.iter();
+        links.any(|(&(from, to), until)| *until > now && (from == seat || to == seat))
     }
 
     /// When all messages that have been sent will have arrived, apart from duplicates.

@@ -159,7 +159,7 @@ impl Disk {
         self.lacks_log || images.any(Image::is_rotten)
     }
 
-    /// Whether it holds a checkpoint of which a write was lost or misdirected.
+    /// Whether it holds a checkpoint of which a write was lost, misdirected or refused.
     pub(crate) fn has_miswritten_checkpoint(&self) -> bool {
         self.miswritten.iter().any(|file| self.has(*file))
     }

@@ -1,6 +1,6 @@
 //! The size of a disk. Writes use its free space, and deletions return it.
 
-use quorra_core::disk::DiskOp;
+use quorra_core::disk::{DiskOp, File};
 
 use super::Disk;
 use super::file::Image;
@@ -107,6 +107,9 @@ impl Disk {
     /// An operation fails with `ENOSPC`. A write first uses up the space that is left.
     pub(super) fn run_out_of_space(&mut self, mut op: DiskOp) {
         self.has_failed = true;
+        if let DiskOp::Write { file: file @ File::Checkpoint(_), .. } = op {
+            self.miswritten.insert(file);
+        }
         let free = self.free_bytes();
         if free == 0 || !self.is_possible(&op) {
             return;

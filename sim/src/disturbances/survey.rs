@@ -100,6 +100,7 @@ fn add_environment(stage: &Stage<'_>, seat: usize, member: &Seat<'_>, causes: &m
     let paused = member.handicap.as_ref().map_or(0, |it| it.paused);
     causes.add_if(Cause::Pause, paused > stage.disturbances.surveyed_at);
     causes.add_if(Cause::Link, stage.network.hinders(seat));
+    causes.add_if(Cause::Link, stage.network.has_delayed_message(stage.now, seat));
     let usual_sync = disk.latency.1.min(stage.swarm.disk_latency.1);
     let is_slow = weather.delay.1.max(usual_sync) > stage.swarm.knobs.election_timeout / 8;
     causes
