@@ -130,7 +130,7 @@ pub(crate) enum Fact {
     Floor(Index),
     /// Retention keeps the full backup with this last entry and time, although it precedes the `Floor` entry.
     Kept(Index, WallTime),
-    /// The leader of this term has taken over the series, which had this extent at the time.
+    /// The leader of this term has taken over the series or its predecessor, which had this extent then.
     Takeover(Term, Extent),
     /// The leader found that files had disappeared, after the heartbeat with this term and uptime.
     Loss(Term, u64),

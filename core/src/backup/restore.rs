@@ -123,9 +123,18 @@ pub(super) struct Replay {
     pub(super) is_exact: bool,
     /// The latest command timestamp among the applied entries.
     latest: WallTime,
+    /// The checksums of the entries that were applied after `base`.
+    checksums: Vec<u32>,
 }
 
 impl Replay {
+    /// Whether another entry was applied at this index. Equal terms and timestamps do not rule that out.
+    fn contradicts(&self, entry: &Entry) -> bool {
+        let offset = entry.index.0.checked_sub(self.base.end.index.next().0);
+        let applied = offset.and_then(|it| self.checksums.get(usize::try_from(it).ok()?));
+        applied.is_some_and(|it| *it != entry.checksum)
+    }
+
     fn has_reached(&self, stop: Stop) -> bool {
         stop == Stop::Entry(self.point.index) || stop == Stop::Revision(self.state.revision())
     }
@@ -138,6 +147,7 @@ impl Replay {
             let unknown = |_| Fault::Damaged("it needs a newer version of Quorra".into());
             self.state.apply(entry).map_err(unknown)?;
             self.state.finish_work();
+            self.checksums.push(entry.checksum);
             self.point = self.point.after(entry);
             self.latest = self.latest.max(self.point.time);
         }
@@ -236,8 +246,9 @@ impl<'a> Restorer<'a> {
         let loaded = fulls.find_map(|full| Some((*full, self.read(full, read_full)?)));
         let (base, state) = loaded.ok_or_else(|| self.unreached(None))?;
         let (point, has_plaintext) = (base.end, !base.is_encrypted);
+        let (latest, checksums) = (point.time, Vec::new());
         let mut replay =
-            Replay { state, point, base, has_plaintext, is_exact: true, latest: point.time };
+            Replay { state, point, base, has_plaintext, is_exact: true, latest, checksums };
         for (after, piece) in self.timeline.logs_after(point.index) {
             // Pieces that overlap with the last entry are read too, because all must agree on it.
             let (index, is_done) = (replay.point.index, replay.has_reached(stop));
@@ -246,7 +257,9 @@ impl<'a> Restorer<'a> {
             }
             let Some((start, entries)) = self.read(piece, read_log) else { continue };
             let known = entries.iter().take_while(|entry| entry.index <= index);
-            if known.fold(start, Point::after) != replay.point {
+            if known.clone().any(|it| replay.contradicts(it))
+                || known.fold(start, Point::after) != replay.point
+            {
                 return Err(Refusal::Mixed(*piece));
             }
             replay.has_plaintext |= !is_done && !piece.is_encrypted;

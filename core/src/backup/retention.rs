@@ -11,7 +11,8 @@
 //!
 //! A wall clock can only make retention keep more. Ages come from heartbeats, which count the time that
 //! each leader has led on its monotonic clock. One cluster's terms do not overlap, so their sum never exceeds
-//! the time that has really passed, whichever heartbeats are lost.
+//! the time that has really passed, whichever heartbeats are lost. A term counts from its first heartbeat:
+//! before that, its leader may have led a copy of the cluster while the original still wrote.
 
 use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
@@ -89,17 +90,14 @@ impl Ages {
             *age = time_since(*last, stall);
         }
         for place in (1..all.len()).rev() {
-            let ((earlier, series, _), (later, _, age)) = (all[place - 1], all[place]);
-            let counted = match earlier.term == later.term {
-                true => earlier.uptime,
-                false => overlap(earlier, later),
+            let ((earlier, ..), (later, _, age)) = (all[place - 1], all[place]);
+            all[place - 1].2 = if Bug::WallClockRetention.is_planted() {
+                age.saturating_add(Duration::from_nanos(later.time.0.abs_diff(earlier.time.0)))
+            } else if earlier.term == later.term {
+                age.saturating_add(Duration::from_millis(later.uptime - earlier.uptime))
+            } else {
+                age.saturating_sub(overrun(catalog, own, earlier, later))
             };
-            let step = match Bug::WallClockRetention.is_planted() {
-                true => Duration::from_nanos(later.time.0.abs_diff(earlier.time.0)),
-                false => Duration::from_millis(later.uptime - counted),
-            };
-            let excess = overrun(catalog, series, earlier, later);
-            all[place - 1].2 = age.saturating_add(step).saturating_sub(excess);
         }
         Self(all)
     }
@@ -120,7 +118,7 @@ impl Ages {
     fn since(&self, term: Term, uptime: u64) -> Duration {
         let next = self.0.iter().find(|(beat, ..)| (beat.term, beat.uptime) >= (term, uptime));
         next.map_or(Duration::ZERO, |(beat, _, age)| {
-            let counted = if beat.term == term { uptime } else { 0 };
+            let counted = if beat.term == term { uptime } else { beat.uptime };
             age.saturating_add(Duration::from_millis(beat.uptime - counted))
         })
     }
@@ -128,8 +126,8 @@ impl Ages {
     /// The heartbeats that may be deleted.
     ///
     /// A heartbeat stays if it gives the age of a kept full backup. From the oldest such heartbeat on, the
-    /// last one of each term and series stays too. So do the newest two, so that a listing made during the
-    /// deletion sees at least one.
+    /// first one of each term stays too, and the last one of each term and series. So do the newest two, so
+    /// that a listing made during the deletion sees at least one.
     fn unneeded(&self, kept: &BTreeSet<Piece>) -> impl Iterator<Item = Note> {
         let indices = kept.iter().flat_map(|full| [full.end.index, after(full)]);
         let dating = BTreeSet::from_iter(indices.filter_map(|index| self.first_with(index)));
@@ -137,7 +135,8 @@ impl Ages {
         self.0.windows(3).enumerate().filter_map(move |(place, window)| {
             let ((beat, series, _), (next, next_series, _)) = (window[0], window[1]);
             let is_last = (beat.term, series) != (next.term, next_series);
-            let is_needed = dating.contains(&place) || is_last && place >= oldest;
+            let is_first = place > 0 && self.0[place - 1].0.term != beat.term;
+            let is_needed = dating.contains(&place) || (is_first || is_last) && place >= oldest;
             (!is_needed).then_some(Note { series, fact: Fact::Heartbeat(beat) })
         })
     }
@@ -171,26 +170,19 @@ impl Ages {
     }
 }
 
-/// For how many milliseconds the leader of `later` had already led at the time of `earlier`, by their wall
-/// clocks. Terms can overlap if one of the two leaders belongs to a copy of the cluster.
-fn overlap(earlier: Heartbeat, later: Heartbeat) -> u64 {
-    let nanos = earlier.time.0.saturating_sub(later.term_start().0);
-    u64::try_from(nanos / 1_000_000).unwrap_or(0).min(later.uptime)
-}
-
-/// For how long the leader of `earlier` still led after `later`, a heartbeat of a higher term. Like
-/// [`overlap`], this needs a copy of the cluster, or a clock that has gone back. The uptime that the new
-/// leader found in `series` when it took over is certainly earlier, whatever the clocks say.
-fn overrun(catalog: &Catalog, series: Series, earlier: Heartbeat, later: Heartbeat) -> Duration {
-    if earlier.term == later.term || earlier.time <= later.time {
-        return Duration::ZERO;
-    }
-    let seen = catalog.notes_of(series).iter().find_map(|note| {
+/// For how long the leader of `earlier` may still have led after `later`, a heartbeat of a higher term. Terms
+/// can overlap if one of the two leaders belongs to a copy of the cluster.
+///
+/// Only the uptime that the new leader found when it took over is certainly earlier. If no note records that,
+/// the wall clocks are compared.
+fn overrun(catalog: &Catalog, own: &[Series], earlier: Heartbeat, later: Heartbeat) -> Duration {
+    let seen = own.iter().flat_map(|it| catalog.notes_of(*it)).find_map(|note| {
         let Fact::Takeover(term, found) = note.fact else { return None };
         (term == later.term && found.term == earlier.term).then_some(found.uptime)
     });
     let unseen = Duration::from_millis(earlier.uptime.saturating_sub(seen.unwrap_or(0)));
-    unseen.min(Duration::from_nanos(earlier.time.0.abs_diff(later.time.0)))
+    let by_clocks = u64::try_from(earlier.time.0.saturating_sub(later.time.0)).unwrap_or(0);
+    if seen.is_some() { unseen } else { unseen.min(Duration::from_nanos(by_clocks)) }
 }
 
 /// The time from the `last` heartbeat until the leader of `term` reached `uptime`.
@@ -364,7 +356,11 @@ impl Planner<'_> {
         let floor = catalog.floor(series);
         let newest_jump = notes.last().map(|note| note.fact);
         notes.iter().rev().filter(move |note| match (note.fact, newest_jump) {
-            (Fact::Takeover(..), _) => Some(**note) <= newest_outdated,
+            (Fact::Takeover(_, found), _) => {
+                // `overrun` needs the note for as long as the late heartbeat exists.
+                let is_late = |it: &Heartbeat| it.term == found.term && it.uptime > found.uptime;
+                Some(**note) <= newest_outdated && !ages.0.iter().any(|(beat, ..)| is_late(beat))
+            }
             (Fact::Loss(term, uptime), _) => ages.since(term, uptime) >= self.retention.window,
             (Fact::Floor(index), _) => Some(index) < floor,
             (Fact::Clock(index, jump), Some(fact @ Fact::Clock(_, newest))) => {

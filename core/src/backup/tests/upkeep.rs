@@ -115,12 +115,13 @@ fn the_time_in_which_a_copy_has_led_beside_the_original_counts_once() {
     let mut target = Target::labelled(1, 1);
     (0..8).for_each(|_| _ = target.live(keeping(5, 0, 0)));
     assert_eq!(target.audit(keeping(5, 0, 0)).restorable_from, Some(hours(4)));
-    // The copy reaches the target only after it has led for ten hours.
-    target.term = Term(2);
+    // The copy reaches the target only after it has led for ten hours, and its clock is ahead.
+    (target.term, target.skew) = (Term(2), 20);
     let uptime = 10 * 3_600_000;
     target.stall = Some(Stall { uptime, uptime_at_contact: uptime, proven: target.last_full });
     assert_eq!(target.audit(keeping(5, 0, 0)).restorable_from, Some(hours(4)));
     target.stall = None;
+    assert_eq!(target.live(keeping(5, 0, 0)).restorable_from, Some(hours(4)));
     assert_eq!(target.live(keeping(5, 0, 0)).restorable_from, Some(hours(5)));
 }
 
@@ -130,11 +131,15 @@ fn a_late_heartbeat_of_the_original_does_not_shorten_the_window_of_a_copy() {
     (0..8).for_each(|_| _ = target.live(keeping(5, 0, 0)));
     let original = target.point;
     target.note(Fact::Takeover(Term(2), target.catalog().extent(target.series)));
-    target.term = Term(2);
+    (target.term, target.skew) = (Term(2), 20);
     (0..2).for_each(|_| _ = target.live(keeping(5, 0, 0)));
     let copy = core::mem::replace(&mut target.point, original);
     target.heartbeat(2 * 3_600);
     target.point = copy;
+    // Later takeovers do not displace the note that exposes the heartbeat.
+    let extent = target.catalog().extent(target.series);
+    (3..6).for_each(|term| target.note(Fact::Takeover(Term(term), extent)));
+    target.audit(keeping(5, 0, 0));
     let found = target.audit(keeping(5, 0, 0));
     assert!(!found.is_contested);
     assert_eq!(found.restorable_from, Some(hours(6)));

@@ -155,8 +155,12 @@ impl Takeover {
         let tip = self.confirmed.and_then(|own| own.tip);
         let is_same_target = record.is_some_and(|record| record.target == context.policy.target);
         let (now, continued) = (context.now.wall, self.confirmed.filter(|own| own.tip.is_some()));
+        let former = own.filter(|own| own.label == Some(label));
         // Record no takeover for the final upload at shutdown, because this member may not be the leader.
-        let takeover = continued.filter(|own| own.extent.term < term && !context.is_stopping);
+        let takeover = continued
+            .as_ref()
+            .or(former)
+            .filter(|own| own.extent.term < term && !context.is_stopping);
         let jump =
             own.and_then(|own| own.jump_to(now)).map(|jump| Fact::Clock(context.applied, jump));
         Ok(Start {
@@ -168,7 +172,7 @@ impl Takeover {
             label,
             key: keys.current,
             tip,
-            former: own.filter(|own| own.label == Some(label)).map(|own| own.series),
+            former: former.map(|own| own.series),
             needs_full: own.is_none_or(|own| own.key != keys.current)
                 || own.is_some_and(|own| own.may_lack_full_with_key)
                 || tip.is_none_or(|(_, full)| full.is_encrypted != keys.current.is_some()),
