@@ -69,24 +69,37 @@ impl fmt::Display for HistoryId {
 /// The limit on [`DescentMarkers`], which must fit in a peer handshake.
 pub(crate) const MARKERS_MAX: usize = 32;
 
-/// What a history must have inherited to descend from one that a version before 0.5.0 has forced.
+/// What a history tells others about the forced starts that have led to it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DescentMarkers {
+    /// What its descendants have inherited, if a version before 0.5.0 has forced it.
     pub(crate) ids: Vec<MemberId>,
     /// How many of them are a proof.
     pub(crate) required: usize,
+    /// The members whose forced starts have removed other members, oldest first.
+    pub(crate) forced_members: Vec<MemberId>,
 }
 
 impl DescentMarkers {
-    /// The markers to look for.
+    /// The IDs to look for among the removed members of another history.
     pub fn ids(&self) -> impl Iterator<Item = MemberId> {
-        self.ids.iter().copied().take(MARKERS_MAX)
+        [&self.ids, &self.forced_members]
+            .into_iter()
+            .flat_map(|it| it.iter().take(MARKERS_MAX))
+            .copied()
+    }
+
+    /// The member whose forced start has separated this history from `ancestor`, if that is recorded.
+    #[must_use]
+    pub fn forced_member(&self, ancestor: &Self) -> Option<MemberId> {
+        self.forced_members.get(ancestor.forced_members.len()).copied()
     }
 
     /// Whether a history that has inherited these IDs is a descendant.
     #[must_use]
     pub fn prove(&self, inherited: &[MemberId]) -> bool {
-        self.ids().filter(|id| inherited.contains(id)).count() >= self.required.max(1)
+        self.ids.iter().take(MARKERS_MAX).filter(|id| inherited.contains(id)).count()
+            >= self.required.max(1)
     }
 }
 

@@ -155,7 +155,9 @@ impl Arbiter {
         ours.profile.service = self.service();
         self.record.was_suspended = ours.profile.service == Service::Suspended
             || self.record.was_suspended && now < self.started + SILENCE;
-        if self.record != self.stored {
+        // A blank or damaged record makes the next start listen again, so it stays until this one has listened.
+        let keeps_blank = self.stored.history.is_none() && self.refusal() == Some(LISTENING);
+        if self.record != self.stored && !keeps_blank {
             self.stored.clone_from(&self.record);
             self.store.iter_mut().for_each(|store| store.store(&self.record));
         }
@@ -238,7 +240,7 @@ impl Arbiter {
                 }
                 (_, Decision::Stop(found_at)) if is_trusted => {
                     let (id, applied) = (rival.id, own.standing.applied);
-                    let members = theirs.evidence.members.iter().map(|it| it.id).collect();
+                    let members = theirs.members_since(ours);
                     record.add_successor(rival, Successor { id, found_at, members, applied });
                 }
                 (_, Decision::Pause(cause)) => sighting.pauses = Some(cause),

@@ -4,6 +4,10 @@ use super::Record;
 use super::decision::Cause;
 use super::profile::{Announcement, Profile, Service};
 
+const SPLIT_ADVICE: &str = "A client that uses both sees two stores. Check the peer URLs in both \
+    member lists, and that all hosts have the same --peer-secret-file. If those are correct, stop the \
+    side that clients should not use.";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     /// This member serves no clients.
@@ -40,85 +44,68 @@ impl Explanation {
         let (theirs, all) = (&heard[0].profile, heard.iter().map(|it| &it.profile));
         let holding =
             |it: &Profile| format!("{} at {} holds {}.", it.name, it.peer_url, it.standing);
-        let holdings = Vec::from_iter([ours].into_iter().chain(all).map(holding)).join(" ");
-        let has_yielded = record.has_yielded_to(theirs.id);
-        if has_yielded || cause.is_some() {
-            let reason = reason(record, theirs, cause.filter(|_| !has_yielded));
-            let evidence = format!("{holdings} {reason}");
-            return Self::decided(Outcome::Lost, theirs, &[ours], has_yielded, evidence);
-        }
+        let mut evidence = Vec::from_iter([ours].into_iter().chain(all).map(holding)).join(" ");
         let has_given_way = |it: &&&Announcement| match it.profile.service {
             Service::Serving => false,
             Service::Suspended => it.profile.cluster == ours.cluster || !it.profile.has_data,
             Service::Yielded => it.profile.cluster == ours.cluster || it.verdict(ours.id).is_some(),
         };
         let losers = Vec::from_iter(heard.iter().filter(has_given_way).map(|it| &it.profile));
-        if losers.is_empty() || ours.service != Service::Serving {
-            return Self::split(ours, theirs, holdings);
-        }
-        Self::decided(Outcome::Won, ours, &losers, losers[0].service == Service::Yielded, holdings)
-    }
-
-    fn decided(
-        outcome: Outcome,
-        winner: &Profile,
-        losers: &[&Profile],
-        has_yielded: bool,
-        evidence: String,
-    ) -> Self {
-        let (names, other) =
-            (Vec::from_iter(losers.iter().map(|it| &*it.name)).join(" and "), &winner.name);
-        let subject = if losers.len() > 1 { format!("Each of {names}") } else { names.clone() };
-        let mut summary = format!("{subject} serves no clients");
-        let mut advice = format!("No data is deleted. If {other} ");
-        if has_yielded {
-            summary += &format!(", because its history has yielded to that of {other}");
-            advice += &format!(
-                "was removed from a cluster that still serves, only stop it and restart {names}."
-            );
+        let has_yielded = record.has_yielded_to(theirs.id);
+        let (outcome, (summary, advice)) = if has_yielded || cause.is_some() {
+            evidence.extend([" ", reason(record, theirs, cause.filter(|_| !has_yielded))]);
+            (Outcome::Lost, decided(theirs, &[ours], has_yielded))
+        } else if let Some(loser) = losers.first().filter(|_| ours.service == Service::Serving) {
+            (Outcome::Won, decided(ours, &losers, loser.service == Service::Yielded))
         } else {
-            summary += &format!(" while it hears {other}, which has another history");
-            advice += "and its peers are leftovers, stop them, which ends the pause.";
-        }
-        if winner.quorum.is_none() {
-            advice += &format!(
-                " If {other} has the right data but has lost its quorum for good, first start it with \
-                 --force-new-cluster, and run doctor again."
-            );
-        }
-        let add = |it: &&Profile| {
-            format!("\"quorractl member add {} --learner --peer-urls={}\"", it.name, quoted_url(it))
+            if ours.cluster != theirs.cluster {
+                let (own, other) = (ours.cluster, theirs.cluster);
+                evidence += &format!(" There is a cluster ID mismatch: {own} and {other}.");
+            }
+            let (own, other) = (&ours.name, &theirs.name);
+            let text = format!("{own} and {other} reach each other, but serve different clusters");
+            (Outcome::Split, (text, SPLIT_ADVICE.to_owned()))
         };
-        advice += &format!(
-            " To rejoin, restart {names} with the usual settings and \"quorra --join-history={id}@{url}\". If \
-             the cluster of {other} has authentication and does not list that host, first run {add} there, \
-             or give root's password in --rejoin-password-file. To keep the history of {names} instead, \
-             restart one of its members with \"quorra --overrule-history={id}\". A config file takes these \
-             flags as keys.",
-            id = winner.id,
-            url = quoted_url(winner),
-            add = Vec::from_iter(losers.iter().map(add)).join(" or "),
-        );
         Self { summary, evidence, advice, outcome, is_over: false }
     }
+}
 
-    fn split(ours: &Profile, theirs: &Profile, mut evidence: String) -> Self {
-        if ours.cluster != theirs.cluster {
-            let (own, other) = (ours.cluster, theirs.cluster);
-            evidence += &format!(" There is a cluster ID mismatch: {own} and {other}.");
-        }
-        let (own, other) = (&ours.name, &theirs.name);
-        Self {
-            summary: format!("{own} and {other} reach each other, but serve different clusters"),
-            evidence,
-            advice: "A client that uses both sees two stores. Check the peer URLs in both member \
-                     lists, and that all hosts have the same --peer-secret-file. If those are \
-                     correct, stop the side that clients should not use."
-                .into(),
-            outcome: Outcome::Split,
-            is_over: false,
-        }
+/// The summary and the advice if one side has given way.
+fn decided(winner: &Profile, losers: &[&Profile], has_yielded: bool) -> (String, String) {
+    let (names, other) =
+        (Vec::from_iter(losers.iter().map(|it| &*it.name)).join(" and "), &winner.name);
+    let subject = if losers.len() > 1 { format!("Each of {names}") } else { names.clone() };
+    let mut summary = format!("{subject} serves no clients");
+    let mut advice = format!("No data is deleted. If {other} ");
+    if has_yielded {
+        summary += &format!(", because its history has yielded to that of {other}");
+        advice += &format!(
+            "was removed from a cluster that still serves, only stop it and restart {names}."
+        );
+    } else {
+        summary += &format!(" while it hears {other}, which has another history");
+        advice += "and its peers are leftovers, stop them, which ends the pause.";
     }
+    if winner.quorum.is_none() {
+        advice += &format!(
+            " If {other} has the right data but has lost its quorum for good, first start it with \
+             --force-new-cluster, and run doctor again."
+        );
+    }
+    let add = |it: &&Profile| {
+        format!("\"quorractl member add {} --learner --peer-urls={}\"", it.name, quoted_url(it))
+    };
+    advice += &format!(
+        " To rejoin, restart {names} with the usual settings and \"quorra --join-history={id}@{url}\". If \
+         the cluster of {other} has authentication and does not list that host, first run {add} there, \
+         or give root's password in --rejoin-password-file. To keep the history of {names} instead, \
+         restart one of its members with \"quorra --overrule-history={id}\". A config file takes these \
+         flags as keys.",
+        id = winner.id,
+        url = quoted_url(winner),
+        add = Vec::from_iter(losers.iter().map(add)).join(" or "),
+    );
+    (summary, advice)
 }
 
 /// Why this member pauses for `rival`, or without a `cause`, why it has yielded.

@@ -223,6 +223,16 @@ impl Announcement {
         self.evidence.members.iter().map(|it| it.id).chain(markers)
     }
 
+    /// The sender's members, and the member whose forced start has separated it from `ancestor`.
+    pub(super) fn members_since(&self, ancestor: &Self) -> Vec<MemberId> {
+        let forced = self.evidence.markers.forced_member(&ancestor.evidence.markers);
+        self.evidence.members.iter().map(|it| it.id).chain(forced).collect()
+    }
+
+    pub(super) fn has_removed(&self, any_of: &[MemberId]) -> bool {
+        any_of.iter().any(|id| self.evidence.removed.contains(id))
+    }
+
     pub(crate) fn listed(&self, id: MemberId) -> Option<&Listed> {
         self.evidence.members.iter().find(|it| it.id == id)
     }

@@ -29,19 +29,30 @@ const AFTERMATH: u64 = 15 * SECOND;
 
 #[derive(Debug, Default)]
 pub(super) struct Availability {
-    /// For each history that `--force-new-cluster` has created, the history that it replaced.
-    parents: BTreeMap<HistoryId, HistoryId>,
+    /// For each history that `--force-new-cluster` has created, the history that it replaced, and the member
+    /// that was forced.
+    parents: BTreeMap<HistoryId, (HistoryId, MemberId)>,
     excused_until: [u64; MACHINES],
     next_check: u64,
 }
 
 impl Availability {
-    pub(super) fn forced(&mut self, child: Option<HistoryId>, parent: Option<HistoryId>) {
+    pub(super) fn forced(
+        &mut self,
+        child: Option<HistoryId>,
+        parent: Option<(HistoryId, MemberId)>,
+    ) {
         self.parents.extend(child.zip(parent));
     }
 
     pub(super) fn descends(&self, child: HistoryId, ancestor: HistoryId) -> bool {
-        self.parents.get(&child).is_some_and(|it| *it == ancestor || self.descends(*it, ancestor))
+        self.forced_member(child, ancestor).is_some()
+    }
+
+    /// The member of `ancestor` whose forced start has led to `child`.
+    pub(super) fn forced_member(&self, child: HistoryId, ancestor: HistoryId) -> Option<MemberId> {
+        let (parent, member) = *self.parents.get(&child)?;
+        if parent == ancestor { Some(member) } else { self.forced_member(parent, ancestor) }
     }
 }
 
@@ -76,7 +87,7 @@ impl OperatorWorld {
                     .availability
                     .parents
                     .values()
-                    .any(|it| Some(*it) == self.services[at].history);
+                    .any(|it| Some(it.0) == self.services[at].history);
             // The exceptions only excuse a pause. Yielding permanently requires an action by the operator.
             let has_stopped = self.fleet.machines[at].record.has_yielded();
             let is_excused =

@@ -187,7 +187,9 @@ impl OperatorWorld {
                 // cluster only if the ID has changed.
                 if is_forced && (history.is_none() || history.map(|it| it.id) != service.history) {
                     self.ledger.branched(at, self.fleet.now);
-                    self.availability.forced(history.map(|it| it.id), service.history);
+                    let member =
+                        self.fleet.machines[at].replica().map(quorra_core::replica::Replica::id);
+                    self.availability.forced(history.map(|it| it.id), service.history.zip(member));
                 }
                 if let Some(promotion) = promotion {
                     let (link, newcomer) =

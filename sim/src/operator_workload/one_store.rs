@@ -108,13 +108,15 @@ impl OperatorWorld {
     fn is_unlisted(&self, [one, other]: [usize; 2]) -> bool {
         [(one, other), (other, one)].into_iter().any(|(ancestor, forced)| {
             let histories = self.services[forced].history.zip(self.services[ancestor].history);
-            histories.is_some_and(|(child, parent)| self.availability.descends(child, parent))
-                && self.fleet.machines[ancestor].replica().is_some_and(|it| {
-                    let mut members = it.membership().members.values();
-                    let theirs = self.fleet.machines[forced].replica();
-                    !members.any(|it| it.peer_urls.contains(&peer_url(forced)))
-                        || theirs.is_some_and(|theirs| has_removed_any(it, theirs))
-                })
+            let member = histories
+                .and_then(|(child, parent)| self.availability.forced_member(child, parent));
+            member.zip(self.fleet.machines[ancestor].replica()).is_some_and(|(member, it)| {
+                let mut members = it.membership().members.values();
+                let theirs = self.fleet.machines[forced].replica();
+                !members.any(|it| it.peer_urls.contains(&peer_url(forced)))
+                    || it.membership().removed.contains(&member)
+                    || theirs.is_some_and(|theirs| has_removed_any(it, theirs))
+            })
         })
     }
 
@@ -157,7 +159,10 @@ impl OperatorWorld {
                 && self.runs_with_quorum(loser, |it| self.is_in_reach(loser, it));
             let pauses = (is_replaced || is_claimed)
                 && self.runs_with_quorum(winner, |it| self.is_in_reach(winner, it));
-            return (is_replaced && !has_removed_any(ours, theirs))
+            let forced = self.availability.forced_member(other, own);
+            let is_leftover = has_removed_any(ours, theirs)
+                || forced.is_some_and(|it| ours.membership().removed.contains(&it));
+            return (is_replaced && !is_leftover)
                 .then_some(Promise::Lasting)
                 .max(pauses.then_some(Promise::WhileHeard));
         }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorra_core::disk::Lane;
+use quorra_net::procedures::start::RecordFile;
 
 use super::{Scenario, WriteFault};
 use crate::clock::Pace;
@@ -110,6 +111,12 @@ impl Scenario {
     pub fn shrink_disk(&mut self, at: usize, bytes: u64) {
         self.fill_disk(at);
         self.world.fleet.machines[at].disk.space.shortage = Shortage::Leaves(bytes);
+    }
+
+    /// Overwrites the file `member/history` of a stopped member.
+    pub fn damage_history(&mut self, at: usize) {
+        let fleet = self.step(&format!("the file history of m{at} is damaged"));
+        fleet.machines[at].disk.record_files.insert(RecordFile::History, "garbage".into());
     }
 
     /// From now on, [`Self::fill_disk`] also fails overwrites, as on btrfs.

@@ -33,6 +33,38 @@ fn a_wiped_first_member_serves_no_empty_cluster() {
 }
 
 #[test]
+fn a_sole_member_listens_for_peers_again_after_an_interrupted_start() {
+    for is_damaged in [true, false] {
+        let mut s = Scenario::start(1);
+        (1..3).for_each(|at| s.join(at));
+        s.put(0, "key", "value");
+        s.wipe(0);
+        if is_damaged {
+            s.restart(0);
+            s.wait(seconds(5));
+            s.kill(0);
+            s.damage_history(0);
+        } else {
+            s.set_bootstrap_requires_all_members();
+        }
+        s.isolate(0);
+        for _ in 0..3 {
+            s.restart(0);
+            s.wait(seconds(1));
+            assert_eq!(s.http_status(0, "/readyz"), Some(503));
+            s.kill(0);
+        }
+        // Once it has listened and heard nobody, it serves, and a restart has no delay.
+        s.restart(0);
+        s.put(0, "key", "alone");
+        s.wait(seconds(1));
+        s.restart(0);
+        s.wait(seconds(1));
+        assert_eq!(s.http_status(0, "/readyz"), Some(200));
+    }
+}
+
+#[test]
 fn a_force_flag_that_is_left_on_forces_nothing() {
     let mut s = forced();
     for at in 1..3 {
@@ -494,6 +526,37 @@ fn a_cluster_only_pauses_if_a_member_has_joined_a_removed_host_in_its_absence() 
     cluster.into_iter().for_each(|at| s.expect_unavailable(at));
     s.kill(1);
     cluster.into_iter().for_each(|at| s.expect(at, "key", "value"));
+}
+
+#[test]
+fn a_cluster_only_pauses_for_a_leftover_that_has_lost_its_forced_member() {
+    for is_forced_again in [false, true] {
+        let (mut s, cluster) = (removed_while_stopped(), [0, 3, 4]);
+        s.wait(seconds(1));
+        cluster.into_iter().for_each(|at| s.kill(at));
+        force_removed_host(&mut s);
+        s.restart(1);
+        s.join_history(1);
+        s.expect(1, "key", "forced");
+        s.until("m1 votes", |s| s.votes(1));
+        if is_forced_again {
+            s.kill(2);
+            s.set(1, Flag::ForceNewCluster(true));
+            s.restart(1);
+        } else {
+            let id = s.replica(2).expect("it runs").id().0;
+            _ = s.send(1, "etcdserverpb.Cluster/MemberRemove", &MemberRemoveRequest { id });
+        }
+        s.until("m1 is alone", |s| {
+            s.replica(1).is_some_and(|it| it.membership().members.len() == 1)
+        });
+        s.put(1, "key", "alone");
+        cluster.into_iter().for_each(|at| s.restart(at));
+        s.wait(seconds(10));
+        cluster.into_iter().for_each(|at| s.expect_unavailable(at));
+        (1..3).for_each(|at| s.kill(at));
+        cluster.into_iter().for_each(|at| s.expect(at, "key", "value"));
+    }
 }
 
 #[test]

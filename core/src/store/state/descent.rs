@@ -13,22 +13,29 @@ use crate::raft::Index;
 use crate::store::fork_marker;
 
 impl State {
-    /// The markers that only the descendants of this forced history have inherited.
+    /// What this state records about the forced starts that have led to it.
+    #[must_use]
+    pub fn descent_markers(&self) -> DescentMarkers {
+        let (ids, required) = self.inherited_markers();
+        let forced_members = fork_marker::forced_members(self.membership()).collect();
+        DescentMarkers { ids, required, forced_members }
+    }
+
+    /// The markers that only the descendants of this forced history have inherited, and how many are a proof.
     ///
     /// They take the place of [`HistoryId::marker`](crate::history::HistoryId::marker), which versions before
     /// 0.5.0 did not store. There are none if that one is stored.
-    #[must_use]
-    pub fn descent_markers(&self) -> DescentMarkers {
+    fn inherited_markers(&self) -> (Vec<MemberId>, usize) {
         let membership = self.membership();
         if self.history().is_none_or(|it| membership.removed.contains(&it.id.marker())) {
-            return DescentMarkers::default();
+            return (Vec::new(), 0);
         }
         let fork = self.metadata.lineage.filter(|it| it.forced.is_some()).map(|it| it.parent.index);
         // Below level 3, one of these markers is this history's own, and the others are its ancestors'.
         let starts =
             Vec::from_iter(fork_marker::below_level_three(membership).take(MARKERS_MAX + 1));
         if let (None, required @ 1..=MARKERS_MAX) = (fork, starts.len()) {
-            return DescentMarkers { ids: starts, required };
+            return (starts, required);
         }
         // Skip the term of the forced start, which two copies of one directory begin with the same command. A
         // command of any later term carries the time and the process that proposed it.
@@ -36,7 +43,7 @@ impl State {
         let terms = Vec::from_iter(terms);
         // A descendant lacks the newer terms, and may have forgotten the older ones.
         let sample = terms.iter().step_by(terms.len().div_ceil(MARKERS_MAX).max(1));
-        DescentMarkers { ids: sample.copied().collect(), required: 1 }
+        (sample.copied().collect(), 1)
     }
 
     /// The IDs of all removed members and markers, with those in `wanted` first. The marker of a term is only

@@ -152,9 +152,15 @@ pub async fn start<D: Directory, P: Process<D>>(
     if facts.is_removed && (is_forced || is_first || asks_again) {
         directory.records().remove(RecordFile::Removed).map_err(P::Error::from)?;
     }
+    // A lost record may have said that a sole member was paused because it had been wiped. The file is
+    // replaced only once the member has listened for peers, so that an interrupted start listens again.
+    let listens_first =
+        has_lost_record && replica.membership().members.len() == 1 && !facts.is_removed;
     // Writing the file `history` now reserves disk space for a later verdict. A failure is tolerated, because
     // a full disk must not prevent the start.
-    if let Err(error) = records::store_history(&mut directory.records(), &facts.record) {
+    if !listens_first
+        && let Err(error) = records::store_history(&mut directory.records(), &facts.record)
+    {
         process
             .log(Level::Warning, &format!("cannot reserve space in the data directory: {error}"));
     }
@@ -167,6 +173,8 @@ pub async fn start<D: Directory, P: Process<D>>(
     let may_be_learner = !is_removed && replica.member().is_none_or(|own| own.is_learner);
     let promotion = (may_be_learner && (flags.rejoin_wiped || flags.join.is_some()))
         .then(|| Promotion { cluster, member, join: flags.join.clone() });
+    // The record of a first start stays blank until the member has listened.
+    let is_new = is_first || facts.record.history().is_none() && !facts.began_with_data;
     let arbitration = arbitration::Settings {
         record: facts.record,
         was_removed: facts.is_removed,
@@ -174,8 +182,7 @@ pub async fn start<D: Directory, P: Process<D>>(
         is_forced,
         overrule: flags.overrule,
         join: flags.join.as_ref().map(|(history, _)| *history),
-        // A lost record may have said that the member was paused because it had been wiped.
-        may_be_wiped: is_first && flags.expects_wipes() || has_lost_record,
+        may_be_wiped: is_new && flags.expects_wipes() || has_lost_record,
     };
     Ok(Started { replica, incarnation, arbitration, is_removed, promotion })
 }

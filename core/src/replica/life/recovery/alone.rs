@@ -53,7 +53,7 @@ pub(crate) fn batch(
     let others = members.keys().filter(|other| **other != member);
     let changes = promotion.into_iter().chain(others.map(|other| Change::Remove(*other)));
     let mut entries: Vec<Entry> = Vec::new();
-    for body in changes.map(Body::Membership).chain(fork(state, applied, seed)) {
+    for body in changes.map(Body::Membership).chain(fork(state, member, applied, seed)) {
         let index = Index(applied.0 + 1 + entries.len() as u64);
         let (identity, user) = (Identity::default(), Caller::Member.encode());
         let (stamp, kind) = (state.stamp(), command::entry_kind(&body));
@@ -91,9 +91,10 @@ pub(super) fn persist(
 
 /// The commands that begin a new history after the entry `last`. Empty if there is no cluster key yet: the
 /// key that this member generates as the leader then begins the history.
-fn fork(state: &State, last: Index, seed: u64) -> Vec<Body> {
+fn fork(state: &State, member: MemberId, last: Index, seed: u64) -> Vec<Body> {
     let Some((key, parent)) = state.cluster_key().zip(state.history()) else { return Vec::new() };
-    let ancestors = fork_marker::of_ancestors(key, parent, state.membership());
+    let mut markers = fork_marker::of_ancestors(key, parent, state.membership());
+    markers.extend(fork_marker::of_forced_member(member, state.membership()).into_iter().flatten());
     let beginning: Vec<Body> = match state.level() >= Level::Three {
         true => {
             let id = HistoryId::of_forced(key, parent.id, seed);
@@ -102,5 +103,5 @@ fn fork(state: &State, last: Index, seed: u64) -> Vec<Body> {
         }
         false => fork_marker::changes(key, parent.id, seed).map(Body::Membership).into(),
     };
-    ancestors.into_iter().map(Body::Membership).chain(beginning).collect()
+    markers.into_iter().map(Body::Membership).chain(beginning).collect()
 }
