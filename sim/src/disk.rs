@@ -293,7 +293,11 @@ impl Disk {
     fn perform(&mut self, op: DiskOp) -> Option<File> {
         match self.forget(op) {
             DiskOp::Create(file) => {
-                self.files.entry(file).or_default().temporary = Some(Image::default());
+                let slot = self.files.entry(file).or_default();
+                slot.temporary = Some(Image::default());
+                if slot.published.is_none() && slot.named_before.iter().all(Option::is_none) {
+                    self.miswritten.remove(&file);
+                }
                 None
             }
             DiskOp::Write { file, offset, bytes } => self.patch(file, offset, Data::Bytes(bytes)),
