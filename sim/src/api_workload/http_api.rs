@@ -99,7 +99,12 @@ impl HttpClients {
     ) -> Verdict {
         let now = fleet.now;
         let newest = |history| &states_of(history)[states_of(history).len() - 1].0;
-        for call in self.open.extract_if(.., |it| it.reply.is_ready() || now >= it.sent + TIMEOUT) {
+        // A write can take three log entries in a row: a grant, the write, and the old lease's revocation.
+        let timeout =
+            |it: &Call| if it.request.call.method == "GET" { TIMEOUT } else { 3 * TIMEOUT };
+        for call in
+            self.open.extract_if(.., |it| it.reply.is_ready() || now >= it.sent + timeout(it))
+        {
             let Call { request, seat, history, .. } = call;
             let response = call.reply.take().unwrap_or_default();
             let is_settled = !matches!(response.status, 0 | 429 | 503 | 504 | 507);

@@ -21,7 +21,6 @@ use crate::world::{Seat, Stage, World};
 const INTERVAL: u64 = 50 * MILLISECOND;
 /// The highest disk latency and network delay that still count as fast.
 const FAST_SYNC: Duration = Duration::from_millis(2);
-const SHORTEST_CLIENT_TIMEOUT: Duration = Duration::from_secs(3);
 const FAST_DELAY: Duration = Duration::from_millis(10);
 /// More than any request adds to the store.
 const REQUEST_BYTES: u64 = 110_000;
@@ -106,17 +105,6 @@ fn add_environment(stage: &Stage<'_>, seat: usize, member: &Seat<'_>, causes: &m
     let is_slow = weather.delay.1.max(usual_sync) > stage.swarm.knobs.election_timeout / 8;
     causes
         .add_if(Cause::Weather, weather.loss > 0 || is_slow || weather.bytes_per_second.is_some());
-    // With few appends in flight, the round trips alone can keep the newest entry waiting until its client
-    // gives up.
-    let backlog = member
-        .replica
-        .map_or(0, |it| it.raft().last().index.0.saturating_sub(it.raft().commit_index().0));
-    let round_trips = backlog / stage.swarm.knobs.inflight_messages_max as u64;
-    let wait = round_trips * nanos(2 * weather.delay.1 + usual_sync);
-    causes.add_if(
-        Cause::Weather,
-        weather.delay.1 > FAST_DELAY && wait > nanos(SHORTEST_CLIENT_TIMEOUT),
-    );
     causes.add_if(Cause::Latency, weather.delay.1 > FAST_DELAY || usual_sync > FAST_SYNC);
     // A write that began on a slow disk outlasts the fault.
     let longest = stage.swarm.disk_latency.1.max(FAST_SYNC);
