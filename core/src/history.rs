@@ -76,7 +76,7 @@ pub struct DescentMarkers {
     pub(crate) ids: Vec<MemberId>,
     /// How many of them are a proof.
     pub(crate) required: usize,
-    /// The members whose forced starts have removed other members, oldest first.
+    /// The members that version 0.5.0 or later has forced, oldest first.
     pub(crate) forced_members: Vec<MemberId>,
 }
 

@@ -40,12 +40,10 @@ pub(crate) fn of_ancestors(key: &PeerKey, parent: History, membership: &Membersh
     markers.filter(|id| !membership.removed.contains(id)).flat_map(mark).collect()
 }
 
-/// The changes that record that `member` is forced. A sole member replaces nobody, and records nothing, so a
-/// flag that is left on does not use up the limit of [`forced_members`].
+/// The changes that record that `member` is forced. None at the limit of [`forced_members`].
 pub(crate) fn of_forced_member(member: MemberId, membership: &Membership) -> Option<[Change; 2]> {
     let position = forced_members(membership).count();
-    (membership.members.len() > 1 && position < MARKERS_MAX)
-        .then(|| mark(member_marker(member, position)))
+    (position < MARKERS_MAX).then(|| mark(member_marker(member, position)))
 }
 
 /// The first [`MARKERS_MAX`] members that [`of_forced_member`] has recorded, oldest first.

@@ -41,7 +41,8 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
     // address. The other side must be that very member, or have removed one of the current members.
     let replaced = at.filter(|_| is_successor && (is_peer || has_removed_any(theirs, ours)));
     // A member that this history has removed may be a leftover, so its forced start can only cause a pause.
-    if let Some(at) = replaced.filter(|_| !ours.has_removed(&theirs.members_since(ours))) {
+    let is_removed = |id: &_| ours.evidence.removed.contains(id);
+    if let Some(at) = replaced.filter(|_| !theirs.members_since(ours).iter().any(is_removed)) {
         return Decision::Stop(at);
     }
     let size = |it: &Announcement| (it.profile.voters, it.evidence.writes, it.profile.id);

@@ -223,14 +223,13 @@ impl Announcement {
         self.evidence.members.iter().map(|it| it.id).chain(markers)
     }
 
-    /// The sender's members, and the member whose forced start has separated it from `ancestor`.
+    /// The sender's members, and those whose forced start may have separated it from `ancestor`.
     pub(super) fn members_since(&self, ancestor: &Self) -> Vec<MemberId> {
+        let members = self.evidence.members.iter().map(|it| it.id);
         let forced = self.evidence.markers.forced_member(&ancestor.evidence.markers);
-        self.evidence.members.iter().map(|it| it.id).chain(forced).collect()
-    }
-
-    pub(super) fn has_removed(&self, any_of: &[MemberId]) -> bool {
-        any_of.iter().any(|id| self.evidence.removed.contains(id))
+        let is_known = forced.is_some() || members.clone().any(|id| ancestor.listed(id).is_some());
+        let removed = self.evidence.removed.iter().chain(&ancestor.evidence.removed);
+        members.chain(forced).chain(removed.copied().filter(|_| !is_known)).collect()
     }
 
     pub(crate) fn listed(&self, id: MemberId) -> Option<&Listed> {

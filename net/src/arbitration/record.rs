@@ -67,8 +67,9 @@ pub(crate) struct Successor {
 impl Successor {
     /// Whether this member has a later member list, which lacks the address or has removed one of `members`.
     pub(super) fn is_outdated(&self, member: &Announcement) -> bool {
-        member.profile.standing.applied > self.applied
-            && (member.listed_at(self.found_at).is_none() || member.has_removed(&self.members))
+        let lacks_one = member.listed_at(self.found_at).is_none()
+            || self.members.iter().any(|id| member.evidence.removed.contains(id));
+        lacks_one && member.profile.standing.applied > self.applied
     }
 }
 

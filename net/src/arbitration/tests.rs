@@ -94,7 +94,17 @@ fn a_forced_history_stops_for_a_proved_descendant_and_pauses_for_an_unproved_one
     };
     assert_eq!(decisions(4, &[HistoryId(1).marker().0]), [Stop(address(4)), Serve]);
     assert_eq!(decisions(4, &[1, 2, 6]), [Stop(address(4)), Serve]);
-    assert_eq!(decisions(9, &[4, 6]), [Stop(address(4)), Serve]);
+    // Without a record of the forced member, it may be one that the cluster has removed.
+    assert_eq!(decisions(9, &[4, 6]), [Pause(Cause::Quorum), Serve]);
+    for (member, expected) in
+        [(4, Stop(address(4))), (8, Stop(address(4))), (2, Pause(Cause::Quorum))]
+    {
+        let mut other = forced(side("key", &[9], &[9], 51), 2, &[2, 4, 6, 8]);
+        let markers =
+            serde_json::json!({"ids": [], "required": 0, "forced_members": [MemberId(member)]});
+        other.evidence.markers = serde_json::from_value(markers).expect("it has all fields");
+        assert_eq!(decide(&cluster, &other, at(4)), expected);
+    }
     // The cluster has removed member 2.
     assert_eq!(decisions(2, &[4, 6]), [Pause(Cause::Quorum), Serve]);
     assert_eq!(decisions(4, &[1, 2]), [Pause(Cause::Quorum), Serve]);

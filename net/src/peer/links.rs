@@ -249,11 +249,12 @@ impl Links {
         else {
             return;
         };
-        let acknowledged = mark(id);
+        let to = self.addressee(id, connection);
+        let acknowledged = mark(to);
         let hello = Hello {
             cluster: self.membership.cluster,
             from: self.me,
-            to: id,
+            to,
             incarnation: self.incarnation,
             lane,
             mark_term: acknowledged.term,
@@ -262,7 +263,7 @@ impl Links {
         };
         let mut said = Bytes::new();
         let version = self.versions.for_peer(self.version_for(id));
-        let trailer = (self.standing, self.seal_call(id));
+        let trailer = (self.standing, self.seal_call(to));
         self.put(now, connection, |out| said = hello.put(version, &trailer, out));
         if let Some(found) = self.connections.get_mut(&connection) {
             found.hello = said;

@@ -11,7 +11,7 @@
 //! ignore it. Only a caller that has sent one gets one back, in a control frame before the welcome or the
 //! refusal.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::BytesMut;
 use quorra_core::codec::DecodeError;
@@ -27,13 +27,13 @@ use super::Links;
 use super::attempt::Attempt;
 use super::channel::Role;
 use crate::arbitration::{
-    Announcement, Arbiter, Contacts, Dispute, Encounter, Profile, Route, Service,
+    Address, Announcement, Arbiter, Contacts, Dispute, Encounter, Profile, Route, Service,
 };
 use crate::machine::ConnectionId;
 use crate::peer::codes::message::{ANNOUNCEMENT, FORWARDED_ANNOUNCEMENT};
 use crate::peer::control::{self, Fields};
 use crate::peer::frame::{self, Frame, Kind};
-use crate::peer::handshake::{Hello, Lane};
+use crate::peer::handshake::{Hello, Lane, Rejection};
 
 /// How soon a peer of another history is dialed again. It is short, because deciding between two histories
 /// takes up to three handshakes.
@@ -73,6 +73,8 @@ pub(super) struct Announcements {
     /// While this is set, the member neither votes nor acknowledges entries, and cannot stay the leader.
     abstains: bool,
     received: VecDeque<Encounter>,
+    /// The ID to which the hellos at a listed address are sent. See [`Links::note_occupant`].
+    occupants: BTreeMap<Address, MemberId>,
 }
 
 /// What the other side of a connection has announced.
@@ -177,6 +179,55 @@ impl Links {
         {
             encounter.announcement.evidence.removed.insert(0, self.me);
         }
+    }
+
+    /// Notes that a member of a history that was forced from this one responds at another member's address.
+    ///
+    /// Version 0.4.0 announces no removed members, and reports a removal only in response to a hello with its
+    /// own ID. So further hellos there have that ID, and only ask whether this member was removed.
+    fn note_occupant(&mut self, at: Address, theirs: &Announcement) {
+        let Some(own) = self.announcements.history else { return };
+        let Profile { id, parent, member, .. } = theirs.profile;
+        let is_successor = id != own && (own == theirs.profile.root() || parent == Some(own));
+        let is_new = member != at.0 && !self.membership.removed.contains(&member);
+        let occupants = &mut self.announcements.occupants;
+        let is_listed = |at: &Address| {
+            let peer = self.peers.get(&at.0);
+            peer.is_some_and(|it| it.urls.iter().any(|url| Address::new(at.0, url) == *at))
+        };
+        occupants.retain(|it, _| *it != at && is_listed(it));
+        if is_successor && is_new && theirs.evidence.removed.is_empty() {
+            occupants.insert(at, member);
+        }
+    }
+
+    /// The ID for the hello on a new connection to peer `id`.
+    pub(super) fn addressee(&self, id: MemberId, connection: ConnectionId) -> MemberId {
+        let dialed = self.connections.get(&connection).and_then(|it| it.dialed);
+        dialed.and_then(|at| self.announcements.occupants.get(&at).copied()).unwrap_or(id)
+    }
+
+    /// Closes a connection whose hello was meant for another member than peer `id`, and returns whether it was.
+    /// `refusal` is None for a welcome.
+    pub(super) fn close_if_occupied(
+        &mut self,
+        now: Instant,
+        id: MemberId,
+        connection: ConnectionId,
+        refusal: Option<Rejection>,
+    ) -> bool {
+        let found = self.connections.get(&connection);
+        let Some(found) = found.filter(|it| Hello::get(&it.hello).is_ok_and(|it| it.to != id))
+        else {
+            return false;
+        };
+        match refusal {
+            Some(Rejection::Removed) => self.note_removal(id),
+            Some(Rejection::History(_)) => {}
+            _ => self.announcements.occupants.retain(|at, _| Some(*at) != found.dialed),
+        }
+        self.leave_other_history(now, id, connection);
+        true
     }
 
     /// When this member last had contact with a quorum: each voter of some quorum has been heard from at that
@@ -407,6 +458,9 @@ impl Links {
                 announcement.as_ref().is_some_and(|it| it.profile.service != Service::Serving);
             it.standing = announcement.as_ref().map(|it| it.profile.standing).or(it.standing);
         });
+        if let (Route::Address(at), Some(theirs), true) = (route, &announcement, is_trusted) {
+            self.note_occupant(at, theirs);
+        }
         self.report(announcement, route, is_trusted);
     }
 

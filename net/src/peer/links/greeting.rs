@@ -237,6 +237,9 @@ impl Links {
         connection: ConnectionId,
         welcome: &Signed<Welcome>,
     ) -> Result<(), DecodeError> {
+        if self.close_if_occupied(now, id, connection, None) {
+            return Ok(());
+        }
         let Some(found) = self.connections.get_mut(&connection) else { return Ok(()) };
         if self.keys.is_of_other_cluster(id, &found.hello, welcome) {
             self.orders.push_back(Order::OtherCluster(id));
@@ -278,6 +281,9 @@ impl Links {
         connection: ConnectionId,
         answer: &Signed<Rejection>,
     ) {
+        if self.close_if_occupied(now, id, connection, Some(answer.value)) {
+            return;
+        }
         let hello = self.connections.get(&connection).map(|found| found.hello.clone());
         let hello = hello.unwrap_or_default();
         let (announced, accepts_removal) =
