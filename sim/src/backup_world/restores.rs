@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorra_core::backup::{Goal, Recovered, Refused, Request};
+use quorra_core::backup::{Content, Goal, Piece, Recovered, Refused, Request};
 use quorra_core::store::Outcome;
 use quorra_core::store::v3::{Answer, Interval, Range};
 use quorra_core::time::WallTime;
@@ -128,7 +128,18 @@ impl Model {
                 let owed = history.writes.iter().rfind(is_owed).map_or(0, |write| write.revision);
                 // Stored writes may be missing if `.meta` files were lost, or if a later series continues
                 // this one. Retention may then have deleted all of this series except a daily full backup.
-                let is_excused = self.has_lost_notes() || found.continued_in.is_some();
+                // A cluster that has met its copy begins a new branch, whose heartbeats do not reveal that the
+                // old series has lost its last piece.
+                let last = history.writes.iter().rfind(is_owed).map(|write| write.index);
+                let mut lost = self.harmed.iter().filter_map(|name| Piece::parse(name));
+                let has_lost_end = self.has_twin(number)
+                    && lost.any(|it| {
+                        it.series == found.series
+                            && it.content == Content::Log { after: point }
+                            && Some(it.end.index) >= last
+                    });
+                let is_excused =
+                    self.has_lost_notes() || found.continued_in.is_some() || has_lost_end;
                 require(revision >= owed || is_excused, || format!("revision {owed} was stored"))?;
             }
         }

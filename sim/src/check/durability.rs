@@ -230,13 +230,14 @@ impl Durability {
         })
     }
 
-    /// Checks a member after its turn.
-    pub(crate) fn shows(&mut self, replica: &Replica, applied: Index) -> Verdict {
+    /// Checks a member after its turn. `snapshot` is the index of its newest snapshot file: a fenced member
+    /// installs one without resetting its log.
+    pub(crate) fn shows(&mut self, replica: &Replica, applied: Index, snapshot: Index) -> Verdict {
         let (member, raft) = (replica.id(), replica.raft());
         let disk = self.members.entry(member).or_default();
         let term = raft.entry(applied).map(|entry| entry.term);
         Rule::DurableApply.require(
-            applied <= raft.base().index || disk.holds(applied, term),
+            applied <= raft.base().index || applied == snapshot || disk.holds(applied, term),
             || {
                 let last = disk.last();
                 format!(

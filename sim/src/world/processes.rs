@@ -187,7 +187,8 @@ fn check_view(world: &mut impl World, seat: usize) -> Verdict {
     } else {
         Rule::SameEntries.excuse();
     }
-    stage.shared.durability.shows(replica, view.applied_index)?;
+    let snapshot = Index(member.disk.newest_checkpoint());
+    stage.shared.durability.shows(replica, view.applied_index, snapshot)?;
     if view.base_index > seen.applied && view.applied_index >= view.base_index {
         stage.trace.sometimes(Rare::SnapshotInstalled);
         (seen.has_loaded, seen.installations) = (true, seen.installations + 1);

@@ -46,6 +46,7 @@ pub(crate) struct Scene {
     term: Term,
     last: Index,
     v2_index: u64,
+    revision: i64,
     deadline: u64,
 }
 
@@ -57,7 +58,8 @@ impl Scene {
         let leader = world.leader().filter(|_| is_drawn)?;
         let (stage, member) = world.at(leader);
         let (raft, v2_index) = (member.replica?.raft(), member.replica?.header().v2_index);
-        let (term, last) = (raft.term(), raft.last().index);
+        let (term, last, revision) =
+            (raft.term(), raft.last().index, member.replica?.state().revision());
         stage.trace.record(stage.now, &Step::Phase("all disks are slow"));
         stage.shared.keeps_disks_slow = true;
         stage.trace.strike(Fault::AllDisksSlow);
@@ -74,10 +76,10 @@ impl Scene {
             world.crash(seat, Crash::Process);
             world.start_within(seat, 5_000);
         }
-        Some(Self { writer: leader, term, last, v2_index, deadline })
+        Some(Self { writer: leader, term, last, v2_index, revision, deadline })
     }
 
-    /// Whether a write has committed. That is so if the v2 index has risen, or if the commit index has risen
+    /// Whether a write has committed. That is so if the v2 index or the revision has risen, or the commit index
     /// by more than the number of new terms, whose leaders each append one empty entry.
     ///
     /// A term without a leader has no empty entry, so the count alone can miss a single write.
@@ -85,6 +87,7 @@ impl Scene {
         world.replicas().filter_map(|(_, replica)| replica).any(|replica| {
             let raft = replica.raft();
             replica.header().v2_index > self.v2_index
+                || replica.state().revision() > self.revision
                 || raft.commit_index().0 > self.last.0 + raft.term().0.saturating_sub(self.term.0)
         })
     }
