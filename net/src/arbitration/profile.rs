@@ -225,11 +225,12 @@ impl Announcement {
 
     /// The sender's members, and those whose forced start may have separated it from `ancestor`.
     pub(super) fn members_since(&self, ancestor: &Self) -> Vec<MemberId> {
-        let members = self.evidence.members.iter().map(|it| it.id);
         let forced = self.evidence.markers.forced_member(&ancestor.evidence.markers);
-        let is_known = forced.is_some() || members.clone().any(|id| ancestor.listed(id).is_some());
+        let members = self.evidence.members.iter().map(|it| it.id).chain(forced);
+        let is_direct = forced.is_some() && self.profile.parent == Some(ancestor.profile.id);
+        let is_known = is_direct || members.clone().any(|id| ancestor.listed(id).is_some());
         let removed = self.evidence.removed.iter().chain(&ancestor.evidence.removed);
-        members.chain(forced).chain(removed.copied().filter(|_| !is_known)).collect()
+        members.chain(removed.copied().filter(|_| !is_known)).collect()
     }
 
     pub(crate) fn listed(&self, id: MemberId) -> Option<&Listed> {

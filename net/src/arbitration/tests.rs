@@ -103,6 +103,10 @@ fn a_forced_history_stops_for_a_proved_descendant_and_pauses_for_an_unproved_one
         let markers =
             serde_json::json!({"ids": [], "required": 0, "forced_members": [MemberId(member)]});
         other.evidence.markers = serde_json::from_value(markers).expect("it has all fields");
+        // A forced start of version 0.4.0, which leaves no record, may have preceded that of member 8.
+        let indirect = if member == 8 { Pause(Cause::Quorum) } else { expected };
+        assert_eq!(decide(&cluster, &other, at(4)), indirect);
+        other.profile.parent = Some(cluster.profile.id);
         assert_eq!(decide(&cluster, &other, at(4)), expected);
     }
     // The cluster has removed member 2.
