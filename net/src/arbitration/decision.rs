@@ -39,10 +39,10 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
     let is_successor = was_forced_from(theirs, ours) && !has_yielded_to_us;
     // Being forced from this history is not enough: an old copy of the data may just have got a member's
     // address. The other side must be that very member, or have removed one of the current members.
-    let replaced = at.filter(|_| is_successor && (is_peer || has_removed_any(theirs, ours)));
+    let replaced = at.filter(|_| is_peer || has_removed_any(theirs, ours));
     // A member that this history has removed may be a leftover, so its forced start can only cause a pause.
-    let is_removed = |id: &_| ours.evidence.removed.contains(id);
-    if let Some(at) = replaced.filter(|_| !theirs.members_since(ours).iter().any(is_removed)) {
+    let has_left = theirs.members_since(ours).iter().any(|id| ours.evidence.removed.contains(id));
+    if let Some(at) = replaced.filter(|_| is_successor && !has_left) {
         return Decision::Stop(at);
     }
     let size = |it: &Announcement| (it.profile.voters, it.evidence.writes, it.profile.id);
@@ -64,7 +64,9 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
             let is_added = if matches!(route, Route::Call(_)) { is_adding } else { is_awaited };
             let has_removed = if is_added { has_removed_any } else { has_removed_running };
             let is_claimed = route != Route::Link && is_larger && has_removed(theirs, ours);
-            if is_successor { replaced.is_some() } else { is_claimed }
+            // Version 0.4.0 reports only this member's removal, so it may be a successor that cannot prove it.
+            let may_be_successor = is_successor || theirs.evidence.removed == [own.member];
+            if may_be_successor { replaced.is_some() } else { is_claimed }
         };
         claim(theirs, ours).filter(|_| gives_way && !was_forced_from(ours, theirs))
     } else {

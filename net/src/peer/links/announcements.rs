@@ -181,14 +181,14 @@ impl Links {
         }
     }
 
-    /// Notes that a member of a history that was forced from this one responds at another member's address.
+    /// Notes that a member of a forced history with this cluster key responds at another member's address.
     ///
     /// Version 0.4.0 announces no removed members, and reports a removal only in response to a hello with its
     /// own ID. So further hellos there have that ID, and only ask whether this member was removed.
     fn note_occupant(&mut self, at: Address, theirs: &Announcement) {
-        let Some(own) = self.announcements.history else { return };
-        let Profile { id, parent, member, .. } = theirs.profile;
-        let is_successor = id != own && (own == theirs.profile.root() || parent == Some(own));
+        let Stage::Member { root, id: own } = self.standing.stage else { return };
+        let Profile { id, member, .. } = theirs.profile;
+        let is_forced = theirs.profile.root() == root.id() && id != root.id() && Some(id) != own;
         let is_new = member != at.0 && !self.membership.removed.contains(&member);
         let occupants = &mut self.announcements.occupants;
         let is_listed = |at: &Address| {
@@ -196,7 +196,7 @@ impl Links {
             peer.is_some_and(|it| it.urls.iter().any(|url| Address::new(at.0, url) == *at))
         };
         occupants.retain(|it, _| *it != at && is_listed(it));
-        if is_successor && is_new && theirs.evidence.removed.is_empty() {
+        if is_forced && is_new && theirs.evidence.removed.is_empty() {
             occupants.insert(at, member);
         }
     }
