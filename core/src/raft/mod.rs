@@ -73,6 +73,7 @@
 //! much faster (`latency`), and can be elected without it. An election takes two fsyncs, which may
 //! each take longer than the timeout. So the timeout does not expire while a member's term or vote
 //! is being written, and a vote that arrives after the candidate's timeout still counts in its term.
+//! If votes keep splitting, the random part of the timeout grows with the time of an fsync.
 //!
 //! # Membership
 //!

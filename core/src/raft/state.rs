@@ -136,9 +136,10 @@ impl Common {
     /// transfer leadership.
     pub(super) fn election_timeout(&mut self) -> Duration {
         let base = self.options.election_timeout;
-        // Without pre-vote, a campaign is invisible until its term is durable. Members whose timeouts
-        // are closer together than that split the votes.
-        let spread = if self.options.pre_vote { base } else { base + self.slow_sync_time() * 4 };
+        // A campaign is invisible until its term is durable. Members whose timeouts are closer together
+        // than that split the votes. Pre-vote usually prevents it, so it gets two terms to elect a leader.
+        let may_split = !self.options.pre_vote || self.term() > self.log.last().term.next();
+        let spread = if may_split { base + self.slow_sync_time() * 4 } else { base };
         let nanoseconds = u64::try_from(spread.as_nanos()).unwrap_or(u64::MAX).max(1);
         let courtesy = if self.fenced_at.is_some() { base * 2 } else { Duration::ZERO };
         base + courtesy + Duration::from_nanos(1 + self.random.below(nanoseconds))

@@ -106,6 +106,16 @@ fn equally_slow_disks_elect_a_leader_keep_it_and_replace_it() {
 }
 
 #[test]
+fn larger_clusters_with_slow_disks_do_not_split_their_votes_forever() {
+    for size in [4, 6, 7] {
+        for seed in 0..20 {
+            Timed::new(&[3_000, 3_040, 3_080, 3_120, 3_160, 3_200, 3_240][..size], seed, true)
+                .elect(120);
+        }
+    }
+}
+
+#[test]
 fn slow_disks_elect_a_leader_without_pre_vote() {
     for seed in 0..6 {
         let mut timed = Timed::new(&[3_000; 3], seed, false);
