@@ -33,7 +33,7 @@ const WEEK: Duration = Duration::from_secs(7 * 24 * 3_600);
 /// The number of emptied series that keep their label. Without the label, a former leader's late upload would
 /// be mistaken for another history.
 const EMPTY_SERIES_KEPT: usize = 3;
-/// How many takeover notes a series keeps. Each records that a new leader has continued the series.
+/// How many takeover notes a series keeps at least. Each records that a new leader has continued the series.
 const TAKEOVERS_KEPT: usize = 2;
 
 /// `--backup-keep`
@@ -98,6 +98,11 @@ impl Ages {
             } else {
                 age.saturating_sub(overrun(catalog, own, earlier, later))
             };
+        }
+        // Whatever a later heartbeat has applied is at least as old as that heartbeat. Without this step, an
+        // overrun would keep the earlier term from aging until the later ones had lasted as long.
+        for place in (1..all.len()).rev() {
+            all[place - 1].2 = all[place - 1].2.max(all[place].2);
         }
         Self(all)
     }
@@ -174,15 +179,14 @@ impl Ages {
 /// can overlap if one of the two leaders belongs to a copy of the cluster.
 ///
 /// Only the uptime that the new leader found when it took over is certainly earlier. If no note records that,
-/// the wall clocks are compared.
+/// the whole term may overlap.
 fn overrun(catalog: &Catalog, own: &[Series], earlier: Heartbeat, later: Heartbeat) -> Duration {
-    let seen = own.iter().flat_map(|it| catalog.notes_of(*it)).find_map(|note| {
+    let seen = own.iter().flat_map(|it| catalog.notes_of(*it)).filter_map(|note| {
         let Fact::Takeover(term, found) = note.fact else { return None };
-        (term == later.term && found.term == earlier.term).then_some(found.uptime)
+        // A leader between the two may have taken over, and failed before its first heartbeat.
+        (term <= later.term && found.term == earlier.term).then_some(found.uptime)
     });
-    let unseen = Duration::from_millis(earlier.uptime.saturating_sub(seen.unwrap_or(0)));
-    let by_clocks = u64::try_from(earlier.time.0.saturating_sub(later.time.0)).unwrap_or(0);
-    if seen.is_some() { unseen } else { unseen.min(Duration::from_nanos(by_clocks)) }
+    Duration::from_millis(earlier.uptime.saturating_sub(seen.min().unwrap_or(0)))
 }
 
 /// The time from the `last` heartbeat until the leader of `term` reached `uptime`.
@@ -357,9 +361,9 @@ impl Planner<'_> {
         let newest_jump = notes.last().map(|note| note.fact);
         notes.iter().rev().filter(move |note| match (note.fact, newest_jump) {
             (Fact::Takeover(_, found), _) => {
-                // `overrun` needs the note for as long as the late heartbeat exists.
-                let is_late = |it: &Heartbeat| it.term == found.term && it.uptime > found.uptime;
-                Some(**note) <= newest_outdated && !ages.0.iter().any(|(beat, ..)| is_late(beat))
+                // `overrun` needs the note for as long as the earlier term has a heartbeat.
+                Some(**note) <= newest_outdated
+                    && ages.0.binary_search_by_key(&found.term, |(beat, ..)| beat.term).is_err()
             }
             (Fact::Loss(term, uptime), _) => ages.since(term, uptime) >= self.retention.window,
             (Fact::Floor(index), _) => Some(index) < floor,

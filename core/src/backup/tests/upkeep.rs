@@ -121,6 +121,7 @@ fn the_time_in_which_a_copy_has_led_beside_the_original_counts_once() {
     target.stall = Some(Stall { uptime, uptime_at_contact: uptime, proven: target.last_full });
     assert_eq!(target.audit(keeping(5, 0, 0)).restorable_from, Some(hours(4)));
     target.stall = None;
+    target.note(Fact::Takeover(Term(2), target.catalog().extent(target.series)));
     assert_eq!(target.live(keeping(5, 0, 0)).restorable_from, Some(hours(4)));
     assert_eq!(target.live(keeping(5, 0, 0)).restorable_from, Some(hours(5)));
 }
@@ -143,4 +144,43 @@ fn a_late_heartbeat_of_the_original_does_not_shorten_the_window_of_a_copy() {
     let found = target.audit(keeping(5, 0, 0));
     assert!(!found.is_contested);
     assert_eq!(found.restorable_from, Some(hours(6)));
+}
+
+#[test]
+fn a_copy_with_a_clock_that_is_ahead_expires_nothing_early_without_its_takeover_note() {
+    let mut target = Target::labelled(1, 1);
+    (0..8).for_each(|_| _ = target.live(keeping(5, 0, 0)));
+    // The original may have led for its last two hours while the copy already wrote.
+    target.heartbeat(2 * 3_600);
+    (target.term, target.skew) = (Term(2), 20);
+    (0..3).for_each(|_| _ = target.live(keeping(5, 0, 0)));
+    assert_eq!(target.audit(keeping(5, 0, 0)).restorable_from, Some(hours(6)));
+    // The earlier term expires once the new one covers the window.
+    (0..3).for_each(|_| _ = target.live(keeping(5, 0, 0)));
+    assert_eq!(target.spans(), [(10, 15)]);
+}
+
+#[test]
+fn a_long_term_ages_although_the_next_takeover_note_is_missing() {
+    let mut target = Target::labelled(1, 100);
+    (0..8).for_each(|_| _ = target.live(keeping(5, 0, 0)));
+    target.term = Term(2);
+    target.log(1);
+    target.heartbeat(0);
+    target.heartbeat(5 * 3_600);
+    assert_eq!(target.audit(keeping(5, 0, 0)).restorable_from, Some(hours(108)));
+}
+
+#[test]
+fn a_leader_that_fails_before_its_first_heartbeat_does_not_delay_retention() {
+    let mut target = Target::labelled(1, 100);
+    (0..8).for_each(|_| _ = target.live(keeping(5, 0, 0)));
+    for term in [Term(2), Term(3)] {
+        target.note(Fact::Takeover(term, target.catalog().extent(target.series)));
+        target.term = term;
+        target.log(1);
+    }
+    target.heartbeat(0);
+    target.heartbeat(3 * 3_600);
+    assert_eq!(target.audit(keeping(5, 0, 0)).restorable_from, Some(hours(106)));
 }
