@@ -270,14 +270,11 @@ impl Arbiter {
     /// One explanation for each other history that the operator must know of, the most urgent first.
     pub(crate) fn explanations(&self, now: Instant) -> Vec<(HistoryId, Explanation)> {
         let Some(own) = &self.own else { return Vec::new() };
-        let is_other = |it: &&Sighting| {
-            it.profile().id != own.id && (own.standing.is_final() || it.pauses.is_some())
-        };
-        let (others, mut all) =
-            (Vec::from_iter(self.sightings.values().filter(is_other)), Vec::new());
+        let others = self.sightings.values().filter(|it| it.profile().id != own.id);
+        let others = others.filter(|it| own.standing.is_final() || it.pauses.is_some());
+        let (others, mut all) = (Vec::from_iter(others), Vec::new());
         for side in others.chunk_by(|one, other| one.profile().id == other.profile().id) {
-            let members =
-                side.chunk_by(|one, other| one.profile().member == other.profile().member);
+            let members = side.chunk_by(|a, b| a.profile().member == b.profile().member);
             let newest = members.filter_map(|same| same.iter().max_by_key(|it| it.last));
             let theirs = Vec::from_iter(newest.map(|it| &it.encounter.announcement));
             let cause = side.iter().find_map(|it| it.pauses);

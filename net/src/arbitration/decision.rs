@@ -65,8 +65,7 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
             let has_removed = if is_added { has_removed_any } else { has_removed_running };
             let is_claimed = route != Route::Link && is_larger && has_removed(theirs, ours);
             // Version 0.4.0 reports only this member's removal, so it may be a successor that cannot prove it.
-            let may_be_successor = is_successor || theirs.evidence.removed == [own.member];
-            if may_be_successor { replaced.is_some() } else { is_claimed }
+            if is_successor || theirs.is_from_0_4_0 { replaced.is_some() } else { is_claimed }
         };
         claim(theirs, ours).filter(|_| gives_way && !was_forced_from(ours, theirs))
     } else {

@@ -192,6 +192,8 @@ pub(crate) struct Announcement {
     /// It is sent as a field of its own after the others, because version 0.4.0 has none.
     #[serde(skip)]
     pub(crate) evidence: Evidence,
+    #[serde(skip)]
+    pub(crate) is_from_0_4_0: bool,
 }
 
 impl Announcement {
@@ -252,6 +254,6 @@ impl From<Profile> for Announcement {
             holds_keys: profile.has_data,
             ..Evidence::default()
         };
-        Self { sent: 0, evidence, profile, disputes: Vec::new() }
+        Self { sent: 0, evidence, profile, disputes: Vec::new(), is_from_0_4_0: false }
     }
 }

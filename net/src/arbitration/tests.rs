@@ -95,8 +95,12 @@ fn a_forced_history_stops_for_a_proved_descendant_and_pauses_for_an_unproved_one
     assert_eq!(decisions(4, &[HistoryId(1).marker().0]), [Stop(address(4)), Serve]);
     assert_eq!(decisions(4, &[1, 2, 6]), [Stop(address(4)), Serve]);
     // Version 0.4.0 reports only the removal of the member that asks.
-    assert_eq!(decisions(9, &[6]), [Pause(Cause::Quorum), Serve]);
-    assert_eq!(decisions(9, &[]), [Serve, Serve]);
+    for (removed, expected) in [(&[6][..], Pause(Cause::Quorum)), (&[], Serve)] {
+        let mut old = forced(side("key", &[9], &[9], 51), 2, removed);
+        old.is_from_0_4_0 = true;
+        assert_eq!(decide(&cluster, &old, at(4)), expected);
+    }
+    assert_eq!(decisions(9, &[6]), [Serve, Serve]);
     // Without a record of the forced member, it may be one that the cluster has removed.
     assert_eq!(decisions(9, &[4, 6]), [Pause(Cause::Quorum), Serve]);
     for (member, expected) in

@@ -54,8 +54,9 @@ impl Sealed {
     fn decode(&self) -> Option<Announcement> {
         let mut fields = Fields(&self.content);
         let mut it = fields.take::<Announcement>().ok()?;
-        it.evidence =
-            fields.take().unwrap_or_else(|_| Announcement::from(it.profile.clone()).evidence);
+        let evidence = fields.take();
+        it.is_from_0_4_0 = evidence.is_err();
+        it.evidence = evidence.unwrap_or_else(|_| Announcement::from(it.profile.clone()).evidence);
         Some(it)
     }
 }
@@ -196,7 +197,7 @@ impl Links {
             peer.is_some_and(|it| it.urls.iter().any(|url| Address::new(at.0, url) == *at))
         };
         occupants.retain(|it, _| *it != at && is_listed(it));
-        if is_forced && is_new && theirs.evidence.removed.is_empty() {
+        if is_forced && is_new && theirs.is_from_0_4_0 {
             occupants.insert(at, member);
         }
     }
