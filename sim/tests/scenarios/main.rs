@@ -12,6 +12,7 @@ mod only_copy;
 #[cfg(feature = "plants")]
 mod plants;
 mod raft;
+mod removed_hosts;
 mod restores;
 mod stalls;
 mod starts;
