@@ -75,6 +75,9 @@ pub(super) struct Cluster {
     /// The highest data format level that members support when they next start. A lower one simulates an
     /// older version.
     pub(super) level: Level,
+    /// How many nanoseconds its wall clocks are behind. Backups tell a cluster from its copy by the index,
+    /// term and timestamp of an entry, and real hosts do not write in the same nanosecond.
+    pub(super) clock_lag: i64,
     settings: Settings,
     requests: u64,
     busy_turns: usize,
@@ -83,7 +86,8 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub(super) fn new(members: Vec<Member>, settings: Settings, chance: Chance) -> Self {
-        Self { members, level: Level::CURRENT, settings, requests: 0, busy_turns: 0, chance }
+        let level = Level::CURRENT;
+        Self { members, level, clock_lag: 0, settings, requests: 0, busy_turns: 0, chance }
     }
 
     pub(super) fn seats(&self) -> std::ops::Range<usize> {
@@ -92,6 +96,11 @@ impl Cluster {
 
     pub(super) fn replicas(&self) -> impl Iterator<Item = &Replica> {
         self.members.iter().filter_map(|member| member.replica.as_deref())
+    }
+
+    /// Whether a running member's format level lets it store the backup's target and key.
+    pub(super) fn records_backup(&self) -> bool {
+        self.replicas().any(|it| it.state().level() >= Level::Three)
     }
 
     /// The leader of the highest term that any running member knows.
@@ -127,10 +136,10 @@ impl Cluster {
             let options = member::options(knobs, id, member.incarnation, seed);
             let how = (Some(member.bootstrap.clone()), std::mem::take(&mut member.is_forced));
             member.disk.is_backed_up = member.flags.destination.is_some();
-            let mut replica =
-                member::recover(&mut member.disk, options, how, member.clock.read(now)).map_err(
-                    |error| Rule::Starts.broken(&format!("m{seat} cannot start: {error}")),
-                )?;
+            let mut time = member.clock.read(now);
+            time.wall.0 -= self.clock_lag;
+            let mut replica = member::recover(&mut member.disk, options, how, time)
+                .map_err(|error| Rule::Starts.broken(&format!("m{seat} cannot start: {error}")))?;
             replica.limit_level(self.level);
             replica.finalize_upgrade_after(None);
             if let Some(destination) = member.flags.destination {
@@ -217,7 +226,8 @@ impl Cluster {
 
     fn turn(&mut self, seat: usize, now: u64, history: &mut History) -> Option<Effects> {
         let Member { replica, inbox, clock, keyed_in, published_in, .. } = &mut self.members[seat];
-        let (replica, time) = (replica.as_mut()?, clock.read(now));
+        let (replica, mut time) = (replica.as_mut()?, clock.read(now));
+        time.wall.0 -= self.clock_lag;
         inbox.extend((replica.deadline() <= time.monotonic).then_some(Input::Tick));
         if inbox.is_empty() {
             return None;

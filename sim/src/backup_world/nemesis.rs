@@ -182,6 +182,19 @@ impl BackupWorld {
             self.note(format!("the target loses {names:?}"));
         }
         self.model.harmed.extend(names);
+        self.forget_traceless_encryption();
+    }
+
+    /// Below format level 3, only the target records that the backup is encrypted. Once it has lost every
+    /// encrypted piece, the next backup is a first one.
+    fn forget_traceless_encryption(&mut self) {
+        let mut pieces = self.target.objects.keys().filter_map(|name| Piece::parse(name));
+        if self.hazards.old_format && !pieces.any(|piece| piece.is_encrypted) {
+            let histories = self.model.histories.iter_mut().zip(&self.clusters);
+            for (history, _) in histories.filter(|(_, cluster)| !cluster.records_backup()) {
+                history.encrypted = None;
+            }
+        }
     }
 
     pub(super) fn end_trouble(&mut self) -> Verdict {

@@ -33,6 +33,7 @@ impl BackupWorld {
         let number = self.clusters.len();
         self.note(format!("c{number} starts with {} members: {origin:?}", members.len()));
         let mut cluster = Cluster::new(members, self.settings.clone(), self.chance.fork());
+        cluster.clock_lag = number as i64;
         let is_old = self.hazards.old_format && origin == Origin::Empty;
         cluster.level = if is_old { Level::Two } else { Level::CURRENT };
         cluster.start(self.now)?;

@@ -34,6 +34,8 @@ struct Synced {
     pending: VecDeque<(Ticket, Record)>,
     /// A batch of writes has failed, so later batches do not count as synced.
     has_failed: bool,
+    /// The member has found that its state differs from the quorum's.
+    was_fenced: bool,
     /// Disk damage may have destroyed entries up to this index that a leader still counts as acknowledged.
     lost_up_to: Index,
     /// While the member leads: its term, commit index and configuration after its last turn.
@@ -236,8 +238,10 @@ impl Durability {
         let (member, raft) = (replica.id(), replica.raft());
         let disk = self.members.entry(member).or_default();
         let term = raft.entry(applied).map(|entry| entry.term);
+        disk.was_fenced |= raft.fenced_at().is_some();
+        let is_installed = disk.was_fenced && applied == snapshot;
         Rule::DurableApply.require(
-            applied <= raft.base().index || applied == snapshot || disk.holds(applied, term),
+            applied <= raft.base().index || is_installed || disk.holds(applied, term),
             || {
                 let last = disk.last();
                 format!(

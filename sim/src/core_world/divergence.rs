@@ -88,10 +88,11 @@ impl CoreWorld {
         let is_served = self.is_fenced(seat) && matches!(self.outcome(read), Outcome::Answered(..));
         Rule::SameState.require(!is_served, || format!("m{seat} serves an outvoted state"))?;
 
+        self.check_set_aside_limit(seat, index)?;
         if !is_replaced(self) && self.chance.per_mille(250) {
             self.crash(seat, Crash::Power);
         }
-        self.make_room_for_state(seat, index)?;
+        self.make_room_for_state(seat);
         let deadline = self.now + 40 * SECOND;
         self.run_until(|world| is_replaced(world) || world.now >= deadline)?;
         Rule::Recovers.require(is_replaced(self), || format!("m{seat} gets no new state"))?;
@@ -102,20 +103,27 @@ impl CoreWorld {
         salvage::check_outvoted(seat, &self.members[seat].disk, index, self.consensus.ledger())
     }
 
-    /// A member keeps only a limited number of set-aside states. At that limit its repair waits, so this
-    /// deletes a state, as an operator would.
-    fn make_room_for_state(&mut self, seat: usize, index: Index) -> Verdict {
-        let member = &mut self.members[seat];
-        let count = member.disk.all_set_aside_numbers().len();
-        Rule::Bounded.require(count <= SET_ASIDE_STATES_MAX, || {
-            format!("m{seat} has {count} set-aside states at entry {index}")
+    /// Precautionary copies do not count. They have their own limit, which their fixed list enforces.
+    fn check_set_aside_limit(&self, seat: usize, index: Index) -> Verdict {
+        let Some(replica) = self.members[seat].replica() else { return Ok(()) };
+        let mut numbers = self.members[seat].disk.all_set_aside_numbers();
+        numbers.retain(|number| replica.precautionary_copies().all(|it| it != *number));
+        let is_at_limit = replica.repair_obstacle().is_some_and(|it| it.contains("limit"));
+        Rule::Recovers.require(!is_at_limit || numbers.len() >= SET_ASIDE_STATES_MAX, || {
+            format!("m{seat} waits for the operator with only {} set-aside states", numbers.len())
         })?;
-        if count == SET_ASIDE_STATES_MAX {
-            member.disk.delete_oldest_set_aside();
-        }
+        Rule::Bounded.require(numbers.len() <= SET_ASIDE_STATES_MAX, || {
+            format!("m{seat} has {} set-aside states at entry {index}", numbers.len())
+        })
+    }
+
+    /// A member keeps only a limited number of set-aside states. At that limit its repair waits, so this
+    /// deletes the oldest, as an operator would.
+    fn make_room_for_state(&mut self, seat: usize) {
+        let member = &mut self.members[seat];
+        member.disk.make_room_for_repair();
         if let Some(process) = &mut member.process {
             process.replica.note_set_aside(member.disk.all_set_aside_numbers());
         }
-        Ok(())
     }
 }

@@ -23,8 +23,9 @@ impl CoreWorld {
         self.ask(leader, by_operator(Change::Add(learner)), Waiting::Nemesis);
         self.stay_learner(seat, 12)?;
         if self.is_learner(seat).is_none() {
+            // During an election, the member may have been added although no leader lists it.
             self.members[seat].held_down = false;
-            return Ok(());
+            return self.start(seat);
         }
         for is_last in [false, true].into_iter().skip(self.chance.index(2)) {
             self.members[seat].held_down = false;

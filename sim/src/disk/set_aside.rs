@@ -90,7 +90,7 @@ impl Disk {
     }
 
     /// Deletes the oldest set-aside state, as an operator would. The member may be running.
-    pub(crate) fn delete_oldest_set_aside(&mut self) {
+    fn delete_oldest_set_aside(&mut self) {
         if let Some(oldest) = self.all_set_aside_numbers().first() {
             self.set_aside.states.remove(oldest);
             self.files.remove(&File::Outvoted(*oldest));

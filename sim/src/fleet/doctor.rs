@@ -118,11 +118,11 @@ pub(crate) async fn await_health(workload: &mut impl Waiting, seat: usize) -> Ve
 pub(crate) fn unblock_repair(fleet: &mut Fleet) -> bool {
     let blocked = fleet.machines.iter().position(|it| {
         it.replica().is_some_and(|replica| replica.repair_obstacle().is_some())
-            && it.disk.all_set_aside_numbers().len() == SET_ASIDE_STATES_MAX
+            && it.disk.all_set_aside_numbers().len() >= SET_ASIDE_STATES_MAX
     });
     let Some(seat) = blocked else { return false };
     let disk = &mut fleet.machines[seat].disk;
-    disk.delete_oldest_set_aside();
+    disk.make_room_for_repair();
     let states = disk.all_set_aside_numbers().into_iter().map(|number| {
         let mut state = SetAsideState::default();
         state.number = number;

@@ -51,6 +51,12 @@ impl Replica {
         self.storage.outvoted.note(numbers.into_iter().collect());
     }
 
+    /// The numbers of the set-aside states that are kept only as a precaution. For the simulator.
+    #[doc(hidden)]
+    pub fn precautionary_copies(&self) -> impl Iterator<Item = u64> {
+        self.storage.outvoted.precautions().numbers()
+    }
+
     /// Why this member, whose state differs from the quorum's, cannot set that state aside and install the
     /// leader's snapshot.
     #[must_use]
