@@ -138,8 +138,14 @@ impl Common {
         let base = self.options.election_timeout;
         // A campaign is invisible until its term is durable. Members whose timeouts are closer together
         // than that split the votes. Pre-vote usually prevents it, so it gets two terms to elect a leader.
-        let may_split = !self.options.pre_vote || self.term() > self.log.last().term.next();
-        let spread = if may_split { base + self.slow_sync_time() * 4 } else { base };
+        let invisible = if !self.options.pre_vote {
+            self.slow_sync_time()
+        } else if self.term() > self.log.last().term.next() {
+            self.slow_sync_time().min(self.writes.steady_sync_time())
+        } else {
+            Duration::ZERO
+        };
+        let spread = base + invisible * 4;
         let nanoseconds = u64::try_from(spread.as_nanos()).unwrap_or(u64::MAX).max(1);
         let courtesy = if self.fenced_at.is_some() { base * 2 } else { Duration::ZERO };
         base + courtesy + Duration::from_nanos(1 + self.random.below(nanoseconds))

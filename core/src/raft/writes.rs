@@ -39,7 +39,8 @@ pub(super) struct Writes {
     in_flight: VecDeque<Write>,
     unnamed: Option<Write>,
     waiting_since: Option<Instant>,
-    sync_time: Duration,
+    /// How long the last writes took, the newest first.
+    sync_times: [Duration; 3],
 }
 
 impl Writes {
@@ -56,7 +57,7 @@ impl Writes {
             in_flight: VecDeque::new(),
             unnamed: None,
             waiting_since: None,
-            sync_time: Duration::ZERO,
+            sync_times: [Duration::ZERO; 3],
         }
     }
 
@@ -92,7 +93,12 @@ impl Writes {
 
     /// How long the last completed write took.
     pub(super) fn sync_time(&self) -> Duration {
-        self.sync_time
+        self.sync_times[0]
+    }
+
+    /// How long each of the last writes took at least. A single hang does not raise it.
+    pub(super) fn steady_sync_time(&self) -> Duration {
+        self.sync_times.into_iter().min().unwrap_or_default()
     }
 
     /// The next batch to write, if any.
@@ -142,7 +148,7 @@ impl Writes {
             self.durable_commit = self.durable_commit.max(write.commit_index);
             assert!(self.durable_index <= self.handed_index, "only what was handed is durable");
         }
-        self.sync_time = self.stalled_for(now);
+        self.sync_times = [self.stalled_for(now), self.sync_times[0], self.sync_times[1]];
         self.waiting_since = if self.in_flight.is_empty() { None } else { Some(now) };
     }
 
