@@ -13,7 +13,8 @@
 //! - A member that has just started learns the time from any other member. A peer whose log is behind may
 //!   have missed a correction, so its time is used only if it is earlier than the wall clock. If no peer
 //!   knows the time, because all have restarted, the leader uses its wall clock. The time never resumes from
-//!   before the newest timestamp.
+//!   before the newest timestamp. If it had been behind the wall clock, for example by the delay of a
+//!   message, pending TTLs end sooner by that much, at the `expiration` that their clients were told.
 //!
 //! A node's expiry never depends on a wall clock that is behind, frozen or running backwards. Replicas stay
 //! identical, because only timestamps from the log reach the state.
