@@ -12,6 +12,7 @@ use quorra_core::store::v2::{Event, Store, Write};
 use quorra_core::time::WallTime;
 
 use super::{Rule, Verdict};
+use crate::clock::Clock;
 
 /// Relates log entries and members' clocks to the simulation's true time.
 #[derive(Clone, Copy, Debug)]
@@ -88,7 +89,11 @@ impl Lifetimes {
         let spread = if was_forgotten { times.clock_spread } else { 0 };
         // A leader slews the cluster time towards its wall clock by up to 0.1%, and each leader rounds.
         let has_lived = counted + counted / 1_000 + ROUNDING + spread >= *lifetime;
-        Rule::KeyTtl.require_at(*applied, has_lived, || {
+        // After all members have restarted, only the wall clock and the stored expiration are left.
+        let wall = Clock::new(1_000).read(*applied).wall;
+        let is_due =
+            was_forgotten && file.and_then(|it| it.expiration).is_some_and(|it| it <= wall);
+        Rule::KeyTtl.require_at(*applied, has_lived || is_due, || {
             let path = String::from_utf8_lossy(event.node.path.as_bytes());
             format!("{path} ended after {counted} of {lifetime} ns, by clocks {spread} ns apart")
         })

@@ -47,6 +47,9 @@ impl CoreWorld {
             14.. => return self.renew_removed().is_some(),
             _ => return false,
         };
+        if let Change::Remove(id) = change {
+            self.requested_removals.insert(id);
+        }
         let asked = self.leader().filter(|_| draw.is_multiple_of(2)).unwrap_or(victim);
         self.note_fault(asked, || {
             format!("m{asked} is asked for a membership change: {}", change.describe())
@@ -106,7 +109,13 @@ impl CoreWorld {
         let is_member = members.contains_key(&self.members[seat].id());
         let changes = self.waiting.values().any(|(.., asked)| matches!(asked, Waiting::Nemesis));
         let enough = voters >= VOTERS_SPARE || voters >= VOTERS_MIN && self.is_quiet();
-        enough && is_member && !changes && !self.is_impaired()
+        // Without a leader, members that are down may hold several removals that no running one shows.
+        let hidden = self
+            .requested_removals
+            .iter()
+            .filter(|id| members.contains_key(id) && !is_removed(**id));
+        let is_known = self.leader().is_some() || hidden.count() <= 1;
+        enough && is_known && is_member && !changes && !self.is_impaired()
     }
 
     /// Whether every member runs and has applied its whole log, so that no log holds a pending change.

@@ -92,6 +92,8 @@ pub struct CoreWorld {
     founders: Vec<Identity>,
     /// How often a machine was reused for a new member. Makes the new member IDs unique.
     renewals: i64,
+    /// The members whose removal was requested as a fault.
+    requested_removals: BTreeSet<MemberId>,
     network: Network,
     clients: Vec<Client>,
     workload: Workload,
@@ -155,6 +157,7 @@ impl CoreWorld {
             cluster: ClusterId::of(&ids),
             founders,
             renewals: 0,
+            requested_removals: BTreeSet::new(),
             network: Network::new(swarm.weather.clone(), chance.fork()),
             clients: (0..swarm.clients).map(|_| Client::default()).collect(),
             workload: Workload::new(seed, &swarm, chance.fork()),
