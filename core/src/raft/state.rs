@@ -141,7 +141,7 @@ impl Common {
         let invisible = if !self.options.pre_vote {
             self.slow_sync_time()
         } else if self.term() > self.log.last().term.next() {
-            self.slow_sync_time().min(self.writes.steady_sync_time())
+            self.if_slow(self.writes.steady_sync_time())
         } else {
             Duration::ZERO
         };
@@ -151,10 +151,15 @@ impl Common {
         base + courtesy + Duration::from_nanos(1 + self.random.below(nanoseconds))
     }
 
-    /// The duration of the latest WAL write, or zero if it is below a quarter of the election timeout. It is
-    /// capped, so that a disk that hung once does not keep its member from campaigning.
+    /// The duration of the latest WAL write, if it was slow.
     pub(super) fn slow_sync_time(&self) -> Duration {
-        let (took, base) = (self.writes.sync_time(), self.options.election_timeout);
+        self.if_slow(self.writes.sync_time())
+    }
+
+    /// The duration of a WAL write, or zero if it is below a quarter of the election timeout. It is capped,
+    /// so that a disk that hung once does not keep its member from campaigning.
+    fn if_slow(&self, took: Duration) -> Duration {
+        let base = self.options.election_timeout;
         if took < base / 4 { Duration::ZERO } else { took.min(base * SYNC_TIMEOUTS_MAX) }
     }
 

@@ -39,7 +39,8 @@ pub(super) struct Writes {
     in_flight: VecDeque<Write>,
     unnamed: Option<Write>,
     waiting_since: Option<Instant>,
-    /// How long the last writes took, the newest first.
+    sync_time: Duration,
+    /// How long Raft's last writes took, the newest first. The WAL's own records are not timed.
     sync_times: [Duration; 3],
 }
 
@@ -57,6 +58,7 @@ impl Writes {
             in_flight: VecDeque::new(),
             unnamed: None,
             waiting_since: None,
+            sync_time: Duration::ZERO,
             sync_times: [Duration::ZERO; 3],
         }
     }
@@ -93,7 +95,7 @@ impl Writes {
 
     /// How long the last completed write took.
     pub(super) fn sync_time(&self) -> Duration {
-        self.sync_times[0]
+        self.sync_time
     }
 
     /// How long each of the last writes took at least. A single hang does not raise it.
@@ -141,6 +143,7 @@ impl Writes {
 
     /// Everything up to this ticket is durable.
     pub(super) fn durable(&mut self, now: Instant, ticket: Ticket) {
+        let pending = self.in_flight.len();
         while let Some(&write) = self.in_flight.front().filter(|write| write.ticket <= ticket) {
             self.in_flight.pop_front();
             self.durable = write.hard_state;
@@ -148,7 +151,10 @@ impl Writes {
             self.durable_commit = self.durable_commit.max(write.commit_index);
             assert!(self.durable_index <= self.handed_index, "only what was handed is durable");
         }
-        self.sync_times = [self.stalled_for(now), self.sync_times[0], self.sync_times[1]];
+        self.sync_time = self.stalled_for(now);
+        if self.in_flight.len() < pending {
+            self.sync_times = [self.sync_time, self.sync_times[0], self.sync_times[1]];
+        }
         self.waiting_since = if self.in_flight.is_empty() { None } else { Some(now) };
     }
 
