@@ -98,9 +98,9 @@ impl Cluster {
         self.members.iter().filter_map(|member| member.replica.as_deref())
     }
 
-    /// Whether a running member's format level lets it store the backup's target and key.
-    pub(super) fn records_backup(&self) -> bool {
-        self.replicas().any(|it| it.state().level() >= Level::Three)
+    /// Whether a running member's format level is too low to store the backup's target and key.
+    pub(super) fn has_old_format(&self) -> bool {
+        self.replicas().any(|it| it.state().level() < Level::Three)
     }
 
     /// The leader of the highest term that any running member knows.

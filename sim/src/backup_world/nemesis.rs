@@ -186,12 +186,13 @@ impl BackupWorld {
     }
 
     /// Below format level 3, only the target records that the backup is encrypted. Once it has lost every
-    /// encrypted piece, the next backup is a first one.
+    /// encrypted piece and heartbeat, the next backup is a first one.
     fn forget_traceless_encryption(&mut self) {
         let mut pieces = self.target.objects.keys().filter_map(|name| Piece::parse(name));
-        if self.hazards.old_format && !pieces.any(|piece| piece.is_encrypted) {
+        let has_heartbeat = self.target.objects.keys().any(|name| name.contains("-heartbeat-"));
+        if !has_heartbeat && self.hazards.old_format && !pieces.any(|piece| piece.is_encrypted) {
             let histories = self.model.histories.iter_mut().zip(&self.clusters);
-            for (history, _) in histories.filter(|(_, cluster)| !cluster.records_backup()) {
+            for (history, _) in histories.filter(|(_, cluster)| cluster.has_old_format()) {
                 history.encrypted = None;
             }
         }

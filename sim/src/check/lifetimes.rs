@@ -49,6 +49,8 @@ pub fn overdue(store: &Store, time: WallTime) -> String {
 }
 
 const ROUNDING: u64 = 1_000;
+/// How far message delays may have put the cluster time behind the wall clock, in nanoseconds.
+const LAG_MAX: u64 = 100_000_000;
 
 /// The start time and the TTL of each write that set a TTL, by v2 index.
 #[derive(Debug, Default)]
@@ -93,10 +95,16 @@ impl Lifetimes {
         let wall = Clock::new(1_000).read(*applied).wall;
         let is_due =
             was_forgotten && file.and_then(|it| it.expiration).is_some_and(|it| it <= wall);
-        Rule::KeyTtl.require_at(*applied, has_lived || is_due, || {
-            let path = String::from_utf8_lossy(event.node.path.as_bytes());
-            format!("{path} ended after {counted} of {lifetime} ns, by clocks {spread} ns apart")
-        })
+        Rule::KeyTtl.require_at(
+            *applied,
+            has_lived || is_due && counted + spread + LAG_MAX >= *lifetime,
+            || {
+                let path = String::from_utf8_lossy(event.node.path.as_bytes());
+                format!(
+                    "{path} ended after {counted} of {lifetime} ns, by clocks {spread} ns apart"
+                )
+            },
+        )
     }
 }
 
