@@ -184,3 +184,26 @@ fn a_leader_that_fails_before_its_first_heartbeat_does_not_delay_retention() {
     target.heartbeat(3 * 3_600);
     assert_eq!(target.audit(keeping(5, 0, 0)).restorable_from, Some(hours(106)));
 }
+
+#[test]
+fn overlapping_pieces_with_equal_terms_and_timestamps_must_have_equal_entries() {
+    let (mut original, mut copy) = (Target::labelled(1, 1), Target::labelled(1, 1));
+    original.log(1);
+    let name = copy.log(2);
+    let piece = Piece::parse(&name).expect("it is a piece");
+    original.files.insert(name.clone(), copy.files[&name].clone());
+    assert_eq!(original.request(Goal::Latest), Ok(3));
+
+    let (start, mut entries) = log_piece::decode(&piece, &copy.files[&name]).expect("it is intact");
+    let put = v3::Put {
+        key: "other".into(),
+        value: Some(Bytes::new()),
+        lease: Some(None),
+        previous: false,
+    };
+    let (stamp, body) = (hours(2), Body::V3(v3::Write::Put(put)));
+    let command = Command { identity: Identity::default(), stamp, user: Bytes::new(), body };
+    entries[0] = Entry::new(Term(1), Index(2), EntryKind::Command, command.encode());
+    original.files.insert(name, log_piece::encode(piece.series, start, &entries).1);
+    assert_eq!(original.request(Goal::Latest), Err(Refusal::Mixed(piece)));
+}
