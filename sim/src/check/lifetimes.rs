@@ -12,7 +12,6 @@ use quorra_core::store::v2::{Event, Store, Write};
 use quorra_core::time::WallTime;
 
 use super::{Rule, Verdict};
-use crate::clock::Clock;
 
 /// Relates log entries and members' clocks to the simulation's true time.
 #[derive(Clone, Copy, Debug)]
@@ -49,8 +48,6 @@ pub fn overdue(store: &Store, time: WallTime) -> String {
 }
 
 const ROUNDING: u64 = 1_000;
-/// How far message delays may have put the cluster time behind the wall clock, in nanoseconds.
-const LAG_MAX: u64 = 100_000_000;
 
 /// The start time and the TTL of each write that set a TTL, by v2 index.
 #[derive(Debug, Default)]
@@ -91,20 +88,10 @@ impl Lifetimes {
         let spread = if was_forgotten { times.clock_spread } else { 0 };
         // A leader slews the cluster time towards its wall clock by up to 0.1%, and each leader rounds.
         let has_lived = counted + counted / 1_000 + ROUNDING + spread >= *lifetime;
-        // After all members have restarted, only the wall clock and the stored expiration are left.
-        let wall = Clock::new(1_000).read(*applied).wall;
-        let is_due =
-            was_forgotten && file.and_then(|it| it.expiration).is_some_and(|it| it <= wall);
-        Rule::KeyTtl.require_at(
-            *applied,
-            has_lived || is_due && counted + spread + LAG_MAX >= *lifetime,
-            || {
-                let path = String::from_utf8_lossy(event.node.path.as_bytes());
-                format!(
-                    "{path} ended after {counted} of {lifetime} ns, by clocks {spread} ns apart"
-                )
-            },
-        )
+        Rule::KeyTtl.require_at(*applied, has_lived, || {
+            let path = String::from_utf8_lossy(event.node.path.as_bytes());
+            format!("{path} ended after {counted} of {lifetime} ns, by clocks {spread} ns apart")
+        })
     }
 }
 

@@ -17,16 +17,12 @@ pub(crate) const WATCHED: u64 = 1_000_000_000;
 /// A write that needs more than this many nanoseconds to finish began while its disk was slow, and delays
 /// later writes.
 const SLOW_WRITE: u64 = 200_000_000;
-/// Within this many nanoseconds of its start, a member's first write can time out and be repeated.
-const FIRST_WRITE: u64 = 10_000_000_000;
 /// The most turns that a member may take during `WATCHED`, in addition to those for heartbeats.
 const TURNS_MAX: u64 = 400;
 
 /// What a process has done since its start.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Activity {
-    /// The time of its first turn.
-    pub(super) started: Option<u64>,
     pub(super) turns: u64,
     pub(super) disk_batches: u64,
     /// The index of the last checkpoint that it published.
@@ -76,16 +72,11 @@ pub(crate) fn check(world: &mut impl World, settled: &[Sample], rested: &[Sample
     }
     let beats = WATCHED / nanos(world.stage().swarm.knobs.heartbeat_interval) + 1;
     let turns_max = TURNS_MAX + 20 * beats * now.len() as u64;
-    // Each member whose first write has timed out repeats it once.
-    let recent = world.stage().now.saturating_sub(FIRST_WRITE);
-    let repeats =
-        rested.iter().filter(|it| it.activity.started >= Some(recent)).count().max(1) as u64;
-    for ((settled, rested), Sample { seat, log, activity, .. }) in
-        settled.iter().zip(rested).zip(&now)
+    for ((settled, rested), Sample { seat, log, activity }) in settled.iter().zip(rested).zip(&now)
     {
-        Rule::Idle.require(log.1.0 <= rested.log.1.0 + repeats, || {
-            format!("the log of m{seat} still grows")
-        })?;
+        // One more entry is allowed, because a member whose first write has timed out repeats it once.
+        Rule::Idle
+            .require(log.1 <= rested.log.1.next(), || format!("the log of m{seat} still grows"))?;
         let turns = activity.turns - rested.activity.turns;
         Rule::Idle
             .require(turns <= turns_max, || format!("m{seat} takes {turns} turns a second"))?;

@@ -168,7 +168,6 @@ fn check_view(world: &mut impl World, seat: usize) -> Verdict {
         stage.shared.check_joined(seat, replica)?;
     }
     let (seen, raft) = (stage.shared.seen.entry(seat).or_default(), replica.raft());
-    seen.activity.started.get_or_insert(stage.now);
     seen.activity.turns += 1;
     if raft.configuration().voters.len() > 2 || raft.configuration().learners.contains(&member.id) {
         stage.shared.dispensable.insert(member.id);
