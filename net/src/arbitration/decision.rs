@@ -33,7 +33,6 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
     let at = if let Route::Address(at) = route { ours.listed_at(at).map(|_| at) } else { None };
     let listed = at.and_then(|at| ours.listed_at(at));
     let is_peer = listed.is_some_and(|it| it.id == other.member);
-    let is_awaited = listed.is_some_and(|it| !it.has_started);
     let is_dialed = route == Route::Call(own.member);
     let has_yielded_to_us = theirs.verdict(own.id).is_some_and(|it| it.winner == own.id);
     let is_successor = was_forced_from(theirs, ours) && !has_yielded_to_us;
@@ -50,7 +49,7 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
         None
     } else if own.cluster != other.cluster {
         let is_unused = began_empty(ours) && !own.has_data && ours.evidence.writes == 0;
-        let has_keys = is_awaited && theirs.evidence.holds_keys;
+        let has_keys = listed.is_some_and(|it| !it.has_started) && theirs.evidence.holds_keys;
         (is_unused && has_initial_members(ours) && has_keys).then_some(Cause::KeysOnInitialMember)
     } else if own.root() == other.root() {
         // A drill on a copy has a member's ID too, so only a host at a listed address is in dispute.
@@ -58,12 +57,13 @@ pub(super) fn decide(ours: &Announcement, theirs: &Announcement, route: Route) -
             let is_leftover = is_dialed && (is_successor || !prevails(ours, theirs));
             is_leftover || is_peer && other.quorum.is_some() && prevails(theirs, ours)
         } else {
-            // If each side had its own forced start, and one has added a host of the other, the smaller pauses.
+            // After separate forced starts, a larger side pauses a member that it has removed, or over a shared host.
             let is_larger = other.quorum.is_some() && size(theirs) > size(ours);
             let is_adding = theirs.evidence.members.iter().any(|it| !it.has_started);
-            let is_added = if matches!(route, Route::Call(_)) { is_adding } else { is_awaited };
-            let has_removed = if is_added { has_removed_any } else { has_removed_running };
-            let is_claimed = route != Route::Link && is_larger && has_removed(theirs, ours);
+            let has_removed = if is_adding { has_removed_any } else { has_removed_running };
+            let is_shared = is_peer || matches!(route, Route::Call(_));
+            let is_removed = at.is_some() && theirs.evidence.removed.contains(&own.member);
+            let is_claimed = is_larger && (is_removed || is_shared && has_removed(theirs, ours));
             // Version 0.4.0 reports only this member's removal, so it may be a successor that cannot prove it.
             if is_successor || theirs.is_from_0_4_0 { replaced.is_some() } else { is_claimed }
         };

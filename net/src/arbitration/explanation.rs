@@ -84,7 +84,8 @@ fn decided(winner: &Profile, losers: &[&Profile], has_yielded: bool) -> (String,
         );
     } else {
         summary += &format!(" while it hears {other}, which has another history");
-        advice += "and its peers are leftovers, stop them, which ends the pause.";
+        advice += "and its peers are leftovers, stop them, which ends the pause. The peers of a paused \
+                   member may still accept writes, so stop them before it rejoins.";
     }
     if winner.quorum.is_none() {
         advice += &format!(
@@ -99,8 +100,7 @@ fn decided(winner: &Profile, losers: &[&Profile], has_yielded: bool) -> (String,
         " To rejoin, restart {names} with the usual settings and \"quorra --join-history={id}@{url}\". If \
          the cluster of {other} has authentication and does not list that host, first run {add} there, \
          or give root's password in --rejoin-password-file. To keep the history of {names} instead, \
-         restart one of its members with \"quorra --overrule-history={id}\". A config file takes these \
-         flags as keys.",
+         restart {names} with \"quorra --overrule-history={id}\". A config file takes these flags as keys.",
         id = winner.id,
         url = quoted_url(winner),
         add = Vec::from_iter(losers.iter().map(add)).join(" or "),

@@ -82,7 +82,7 @@ pub(crate) struct Contacts {
 /// How an announcement has arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Route {
-    /// In a caller's handshake with the member of the given ID. That can be a peer, which has forwarded it.
+    /// In the handshake of an incoming connection. The caller expects to reach the member with the given ID.
     Call(MemberId),
     /// From a member's peer URL, while that member is not connected from elsewhere.
     Address(Address),

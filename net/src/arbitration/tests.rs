@@ -142,8 +142,9 @@ fn a_forced_history_stops_for_a_proved_descendant_and_pauses_for_an_unproved_one
     let mut adding = forced(side("key", &[4, 6, 7], &[6, 7], 50), 1, &[1, 2]);
     adding.evidence.members[0].has_started = true;
     adding.evidence.members.push(Listed::new(MemberId(8), &["8".into()], false, false));
-    assert_eq!(decide(&adding, &larger, at(8)), Pause(Cause::Quorum));
+    assert_eq!(decide(&adding, &larger, at(8)), Serve);
     assert_eq!(decide(&adding, &larger, at(4)), Serve);
+    assert_eq!(decide(&adding, &larger, Route::Call(MemberId(2))), Pause(Cause::Quorum));
 
     // A drill on an old copy has as many voters, and has added a host of the cluster as a learner.
     let mut drill = forced(side("key", &[2, 10, 11], &[2, 10, 11], 5), 2, &[1, 4]);
@@ -153,7 +154,9 @@ fn a_forced_history_stops_for_a_proved_descendant_and_pauses_for_an_unproved_one
 
     // Two siblings have given a new member the same ID.
     let sibling = forced(side("key", &[2, 7], &[7, 2], 5), 2, &[1, 4]);
-    assert_eq!(meet(&cluster, &sibling), [Serve, Pause(Cause::Quorum)]);
+    assert_eq!(meet(&cluster, &sibling), [Serve, Serve]);
+    let removed = forced(side("key", &[2, 7], &[2, 7], 5), 2, &[1, 4]);
+    assert_eq!(decide(&removed, &cluster, at(7)), Pause(Cause::Quorum));
     assert_eq!(decide(&sibling, &cluster, Route::Call(MemberId(7))), Pause(Cause::Quorum));
 }
 

@@ -21,6 +21,7 @@ use quorra_core::replica::Replica;
 
 use super::{MACHINES, OperatorWorld, SECOND};
 use crate::check::{Rule, Verdict};
+use crate::fleet::machine::peer_url;
 
 const INTERVAL: u64 = SECOND / 20;
 /// How long a pause may outlast the other cluster: a dead peer's connections must end, and what it last
@@ -136,12 +137,11 @@ impl OperatorWorld {
         let is_counted = self
             .side_of(at)
             .any(|(_, id)| list.members.contains_key(&id) || list.removed.contains(&id));
-        // The member that a separately forced cluster has removed may be down while one side adds a host.
+        // The member that a separately forced cluster has removed may be down while that cluster adds this host.
         let is_sibling = ours.state().cluster_key() == theirs.state().cluster_key()
             && ours.membership().members.keys().any(|it| list.removed.contains(it))
-            && [ours.membership(), list]
-                .iter()
-                .any(|it| it.members.values().any(|it| it.client_urls.is_empty()));
+            && list.members.values().any(|it| it.client_urls.is_empty())
+            && list.members.values().any(|it| it.peer_urls.contains(&peer_url(at)));
         (is_counted || is_forced_peer || is_sibling)
             && (has_more || self.runs_with_quorum(rival, |_| true))
     }

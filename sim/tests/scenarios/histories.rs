@@ -352,27 +352,39 @@ fn a_forced_host_pauses_if_it_adds_a_member_of_a_larger_recovery() {
     s.expect(0, "key", "forced");
 }
 
-#[test]
-fn all_members_of_a_recovery_pause_if_a_larger_one_adds_one_of_them() {
+/// Two clusters that were forced separately, on m0 and on m1. The second is larger. The smaller one adds m5 if
+/// `smaller_adds`, and otherwise the larger one adds m4.
+fn two_recoveries(smaller_adds: bool) -> Scenario {
     let mut s = forced();
     s.set(0, Flag::ForceNewCluster(false));
     (3..5).for_each(|at| s.join(at));
-    let (smaller, larger) = ([0, 3, 4], [1, 5, 6]);
-    smaller.into_iter().for_each(|at| s.kill(at));
+    if smaller_adds {
+        s.add_learner(5);
+        s.wait(seconds(1));
+    }
+    [0, 3, 4].into_iter().for_each(|at| s.kill(at));
     s.set(1, Flag::ForceNewCluster(true));
     s.restart(1);
     (0..3).for_each(|_| _ = s.put(1, "key", "larger"));
     (5..7).for_each(|at| s.join(at));
-    s.add_learner(4);
-    smaller.into_iter().for_each(|at| s.restart(at));
+    if !smaller_adds {
+        s.add_learner(4);
+    }
+    [0, 3, 4].into_iter().for_each(|at| s.restart(at));
     s.wait(seconds(10));
-    smaller.into_iter().for_each(|at| s.expect_unavailable(at));
-    larger.into_iter().for_each(|at| s.expect(at, "key", "larger"));
-    s.kill(0);
-    s.wait(seconds(15));
-    (3..5).for_each(|at| s.expect_unavailable(at));
-    larger.into_iter().for_each(|at| s.kill(at));
-    (3..5).for_each(|at| s.expect(at, "key", "forced"));
+    s
+}
+
+#[test]
+fn a_larger_recovery_pauses_only_the_member_that_it_has_added_or_removed() {
+    for (smaller_adds, paused, serving) in [(false, 4, [0, 3]), (true, 0, [3, 4])] {
+        let mut s = two_recoveries(smaller_adds);
+        s.expect_unavailable(paused);
+        serving.into_iter().for_each(|at| s.expect(at, "key", "forced"));
+        [1, 5, 6].into_iter().for_each(|at| s.expect(at, "key", "larger"));
+        [1, 5, 6].into_iter().for_each(|at| s.kill(at));
+        s.expect(paused, "key", "forced");
+    }
 }
 
 #[test]

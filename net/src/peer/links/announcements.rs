@@ -30,7 +30,7 @@ use crate::arbitration::{
     Address, Announcement, Arbiter, Contacts, Dispute, Encounter, Profile, Route, Service,
 };
 use crate::machine::ConnectionId;
-use crate::peer::codes::message::{ANNOUNCEMENT, FORWARDED_ANNOUNCEMENT};
+use crate::peer::codes::message::ANNOUNCEMENT;
 use crate::peer::control::{self, Fields};
 use crate::peer::frame::{self, Frame, Kind};
 use crate::peer::handshake::{Hello, Lane, Rejection};
@@ -131,34 +131,12 @@ impl Links {
     }
 
     fn announce_on(&mut self, now: Instant, lanes: &[Lane]) {
-        for connection in self.announcement_receivers(lanes) {
-            self.put_announcement(now, connection);
-        }
-    }
-
-    /// The open connections to the peers of this member's history that understand announcements.
-    fn announcement_receivers(&self, lanes: &[Lane]) -> Vec<ConnectionId> {
         let open = self.connections.iter().filter(|(_, it)| {
             let is_chosen = matches!(it.role, Role::Outgoing(_, lane) if lanes.contains(&lane));
             is_chosen && it.open && it.announced == Announced::Same
         });
-        open.map(|(id, _)| *id).collect()
-    }
-
-    /// While this member is paused, passes a caller's announcement on to the peers, which the caller may not
-    /// list. Each decides by its own member list, and none forwards it again, so all pauses end with the calls.
-    ///
-    /// Only a history with this member's cluster key is passed on. Any other one may be a leftover that lists
-    /// this host's address, and must not pause more than this host.
-    fn forward_announcement(&mut self, now: Instant, sealed: &Sealed) {
-        let is_paused = matches!(self.announcements.decisions, Some((Service::Suspended, ..)));
-        let Stage::Member { root, id } = self.standing.stage else { return };
-        let is_related =
-            |it: Announcement| it.profile.root() == root.id() && Some(it.profile.id) != id;
-        if is_paused && sealed.decode().is_some_and(is_related) {
-            for connection in self.announcement_receivers(&[Lane::Control]) {
-                self.put_sealed(now, connection, FORWARDED_ANNOUNCEMENT, sealed);
-            }
+        for connection in Vec::from_iter(open.map(|(id, _)| *id)) {
+            self.put_announcement(now, connection);
         }
     }
 
@@ -341,12 +319,9 @@ impl Links {
 
     fn put_announcement(&mut self, now: Instant, connection: ConnectionId) {
         let Some(found) = self.connections.get(&connection) else { return };
-        self.put_sealed(now, connection, ANNOUNCEMENT, &self.seal(RESPONSE, &found.hello));
-    }
-
-    fn put_sealed(&mut self, now: Instant, connection: ConnectionId, code: u32, sealed: &Sealed) {
+        let message = (ANNOUNCEMENT, self.seal(RESPONSE, &found.hello));
         self.put(now, connection, |out| {
-            frame::put(out, Kind::Control, |out| control::put(out, &(code, sealed)));
+            frame::put(out, Kind::Control, |out| control::put(out, &message));
         });
     }
 
@@ -366,9 +341,6 @@ impl Links {
             return self.report(implied, Route::Call(hello.to), is_trusted);
         };
         let is_trusted = is_trusted || self.is_proven(&sealed, CALL, &hello.to.0.to_le_bytes());
-        if is_trusted {
-            self.forward_announcement(now, &sealed);
-        }
         self.open_sealed(connection, &sealed, Route::Call(hello.to), is_trusted);
         self.put_announcement(now, connection);
     }
@@ -381,8 +353,7 @@ impl Links {
         frame: &Frame,
     ) -> Result<(), DecodeError> {
         let mut fields = Fields(&frame.content);
-        let code = if frame.kind == Kind::Control { fields.take::<u32>()? } else { return Ok(()) };
-        if ![ANNOUNCEMENT, FORWARDED_ANNOUNCEMENT].contains(&code) {
+        if frame.kind != Kind::Control || fields.take::<u32>()? != ANNOUNCEMENT {
             return Ok(());
         }
         let Some(found) = self.connections.get(&connection) else { return Ok(()) };
@@ -406,12 +377,8 @@ impl Links {
             }
             _ => return Ok(()),
         };
-        if code == ANNOUNCEMENT {
-            self.open_sealed(connection, &sealed, route, is_trusted);
-            self.disconnect_foreign(now);
-        } else if let Role::Incoming(peer, _) = found.role {
-            self.report(sealed.decode(), Route::Call(peer), is_trusted);
-        }
+        self.open_sealed(connection, &sealed, route, is_trusted);
+        self.disconnect_foreign(now);
         Ok(())
     }
 
