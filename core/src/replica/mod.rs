@@ -175,6 +175,7 @@ impl Replica {
         let recovered = Position { term: restored.hard_state.term, index };
         let random = Random::new(options.seed);
         let mut clock = ClusterClock::new(now.monotonic, state.stamp());
+        clock.stored_lag = parts.remembered.unwrap_or_default().clock_lag;
         clock.on_entries(now.monotonic, &restored.tail, recovered.term);
         let mut raft = Raft::new(raft_options, restored, now.monotonic, random);
         if state.membership().removed.contains(&identity.member) {

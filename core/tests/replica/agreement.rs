@@ -7,6 +7,7 @@ use quorra_core::identity::MemberId;
 use quorra_core::limits::SET_ASIDE_STATES_MAX;
 use quorra_core::raft::Notice;
 use quorra_core::replica::{Reply, Response};
+use quorra_core::time::Duration;
 
 use crate::cluster::Cluster;
 use crate::{get, put, put_revision, range, set, value_of};
@@ -47,6 +48,27 @@ fn a_lock_ends_in_time_whatever_wall_clocks_say() {
     assert!(is_there(&cluster.call(second, get("/other"))));
     wait_seconds(&mut cluster, 6);
     assert!(!is_there(&cluster.call(second, get("/other"))));
+}
+
+#[test]
+fn a_lock_keeps_its_ttl_if_all_members_restart_while_the_cluster_time_lags() {
+    for size in [1, 3] {
+        let mut cluster = Cluster::started(size);
+        cluster.call(MemberId(1), set("/other", "v", Some(100)));
+        cluster.now.wall.0 += 9 * SECOND / 10;
+        let expires = cluster.now.monotonic + Duration::from_secs(20);
+        cluster.call(MemberId(1), set("/lock", "v", Some(20)));
+        for _ in 0..2 {
+            wait_seconds(&mut cluster, 2);
+            (1..=size).for_each(|id| cluster.kill(MemberId(id)));
+            wait_seconds(&mut cluster, 3);
+            cluster.start_all();
+        }
+        cluster.wait(|cluster| cluster.now.monotonic + Duration::from_millis(100) >= expires);
+        assert!(is_there(&cluster.call(MemberId(1), get("/lock"))));
+        wait_seconds(&mut cluster, 1);
+        assert!(!is_there(&cluster.call(MemberId(1), get("/lock"))), "the downtime counts");
+    }
 }
 
 /// A stopped cluster of `size` members in which the key `k` has this value.

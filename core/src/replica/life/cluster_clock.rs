@@ -13,14 +13,17 @@
 //! - A member that has just started learns the time from any other member. A peer whose log is behind may
 //!   have missed a correction, so its time is used only if it is earlier than the wall clock. If no peer
 //!   knows the time, because all have restarted, the leader uses its wall clock. The time never resumes from
-//!   before the newest timestamp. If it had been behind the wall clock, for example by the delay of a
-//!   message, pending TTLs end sooner by that much, at the `expiration` that their clients were told.
+//!   before the newest timestamp.
+//! - Each leader change puts the time behind the wall clock by the delay of a message. Catching up at a
+//!   restart would shorten the pending TTLs, so each member stores its *lag* in the `mark` file, and resumes
+//!   that far behind its wall clock. That file is updated within a second after a write.
 //!
 //! A node's expiry never depends on a wall clock that is behind, frozen or running backwards. Replicas stay
 //! identical, because only timestamps from the log reach the state.
 
 use core::mem;
 
+use crate::backup::note::CLOCK_TOLERANCE;
 use crate::plant::Bug;
 use crate::raft::{Entry, Position, Term};
 use crate::store::command;
@@ -28,6 +31,9 @@ use crate::time::{Duration, Instant, Now, WallTime};
 
 /// The cluster time is slewed towards the wall clock by at most the elapsed time divided by this.
 const DRIFT: u32 = 1_000;
+/// A larger lag comes from a clock correction, and prevents a restore to a point in time. A restart of all
+/// members completes such a correction, which then shortens the pending TTLs as it does in etcd.
+const LAG_MAX: Duration = CLOCK_TOLERANCE;
 
 /// What a member knows of the cluster's time. See the module.
 ///
@@ -45,13 +51,15 @@ pub(crate) struct ClusterClock {
     rumour: Option<(WallTime, Instant)>,
     /// The last log entry of the peer that reported `rumour`.
     rumour_from: Position,
+    /// The last [`Self::lag`] that this member stored before its restart.
+    pub(crate) stored_lag: Duration,
 }
 
 impl ClusterClock {
     /// The clock of a member that starts now, from a state whose last timestamp is `time`.
     pub(crate) fn new(now: Instant, time: WallTime) -> Self {
-        let (newest, rumour_from) = Default::default();
-        Self { time, at: now, newest, is_known: false, rumour: None, rumour_from }
+        let (newest, rumour_from, stored_lag) = Default::default();
+        Self { time, at: now, newest, is_known: false, rumour: None, rumour_from, stored_lag }
     }
 
     /// This member's best estimate of the cluster time.
@@ -61,7 +69,18 @@ impl ClusterClock {
             return counted;
         }
         let rumour = self.rumour.map(|(time, at)| time + now.monotonic.since(at));
-        counted.max(rumour.map_or(now.wall, |rumour| rumour.min(now.wall)))
+        counted.max(rumour.map_or(now.wall - self.stored_lag, |rumour| rumour.min(now.wall)))
+    }
+
+    /// How far behind the wall clock the time must resume after a restart. `has_ttl` is true if a TTL is
+    /// pending.
+    pub(crate) fn lag(&self, now: Now, has_ttl: bool) -> Duration {
+        if !self.is_known {
+            return self.stored_lag;
+        }
+        let lag = now.wall.0.saturating_sub(self.counted(now.monotonic).0);
+        let lag = u64::try_from(lag).ok().filter(|_| has_ttl).map(Duration::from_nanos);
+        lag.filter(|it| *it <= LAG_MAX).unwrap_or_default()
     }
 
     fn counted(&self, now: Instant) -> WallTime {
@@ -86,8 +105,8 @@ impl ClusterClock {
         }
     }
 
-    /// Takes the timestamp of a log entry or a snapshot. Ignores it unless its position is the newest seen so
-    /// far.
+    /// Takes the leader's time as of a log entry or a snapshot. Ignores it unless its position is the newest
+    /// seen so far.
     pub(crate) fn on_stamp(&mut self, now: Instant, entry: Position, stamp: WallTime) {
         if entry > self.newest {
             (self.newest, self.time, self.at) = (entry, stamp, now);

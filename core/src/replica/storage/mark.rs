@@ -18,6 +18,7 @@
 //!          zeros, and at byte 400 perhaps a commit index (8) and its CRC (4): see `only_copy`
 //!          at byte 412 perhaps the index (8) and the number (8) of a set-aside state, and their CRC (4)
 //!          at byte 432 perhaps the numbers (8 each) of two precautionary copies, and their CRC (4)
+//!          at byte 452 perhaps the lag of the cluster time in nanoseconds (8), and its CRC (4)
 //!          zeros, and in the last bytes of the slot the member's tenure (`life::tenure`)
 //! ```
 //!
@@ -53,6 +54,8 @@ const ONLY_COPY_OFFSET: usize = 400;
 const SET_ASIDE_OFFSET: usize = 412;
 /// Where [`Remembered::precautions`] lies. Versions before 0.5.0 ignore it.
 const PRECAUTIONS_OFFSET: usize = 432;
+/// The same for [`Remembered::clock_lag`].
+const CLOCK_LAG_OFFSET: usize = 452;
 /// A bit that is set in the stored record number while a note has [`Remembered::only_copy`].
 ///
 /// This member may then hold the only copy of some writes, and versions before 0.4.0 would let a snapshot
@@ -78,6 +81,8 @@ pub(crate) struct Remembered {
     /// restart need not make another.
     pub(crate) set_aside: Option<SavedState>,
     pub(crate) precautions: Precautions,
+    /// How far the cluster time was behind this member's wall clock. See `life::cluster_clock`.
+    pub(crate) clock_lag: Duration,
 }
 
 /// A state that is set aside.
@@ -112,6 +117,7 @@ impl Default for Remembered {
             only_copy: None,
             set_aside: None,
             precautions: Precautions::default(),
+            clock_lag: Duration::ZERO,
         }
     }
 }
@@ -208,6 +214,9 @@ impl Remembered {
         if self.precautions != Precautions::default() {
             encode_fields(&mut out, PRECAUTIONS_OFFSET, &self.precautions.0);
         }
+        if let Ok(lag @ 1..) = u64::try_from(self.clock_lag.as_nanos()) {
+            encode_fields(&mut out, CLOCK_LAG_OFFSET, &[lag]);
+        }
         if let Some(tenure) = self.tenure {
             out.resize(TENURE_OFFSET, 0);
             out.extend(tenure.encode());
@@ -219,6 +228,8 @@ impl Remembered {
 
 fn decode_slot(mut slot: Bytes) -> Result<Remembered, DecodeError> {
     let tenure = Tenure::decode(&slot.split_off(TENURE_OFFSET.min(slot.len())));
+    let clock_lag = decode_fields(&slot.split_off(CLOCK_LAG_OFFSET.min(slot.len())))
+        .map_or(Duration::ZERO, |[lag]| Duration::from_nanos(lag));
     let precautions = decode_fields(&slot.split_off(PRECAUTIONS_OFFSET.min(slot.len())));
     let precautions = Precautions(precautions.unwrap_or_default());
     let set_aside = decode_fields(&slot.split_off(SET_ASIDE_OFFSET.min(slot.len())))
@@ -236,7 +247,17 @@ fn decode_slot(mut slot: Bytes) -> Result<Remembered, DecodeError> {
     check_sum(&slot, &mut reader)?;
     let has_details = slot[slot.len() - reader.remaining()..].iter().any(|byte| *byte != 0);
     let details = has_details.then(|| decode_details(&slot, &mut reader)).transpose()?;
-    Ok(Remembered { number, mark, member, details, tenure, only_copy, set_aside, precautions })
+    Ok(Remembered {
+        number,
+        mark,
+        member,
+        details,
+        tenure,
+        only_copy,
+        set_aside,
+        precautions,
+        clock_lag,
+    })
 }
 
 /// Writes optional fields at their offset, with a checksum of their own.
@@ -285,6 +306,8 @@ pub(crate) struct Notes {
     durable_only_copy: Option<Index>,
     set_aside: Option<SavedState>,
     precautions: Precautions,
+    /// It changes all the time, so a change alone makes no note due.
+    pub(super) clock_lag: Duration,
     is_there: bool,
     is_under_way: bool,
     /// The WAL has newly prepared space, which it may not use until a note with that length is durable.
@@ -303,6 +326,7 @@ impl Notes {
             durable_only_copy: found.and_then(|note| note.only_copy),
             set_aside: found.and_then(|note| note.set_aside),
             precautions: found.unwrap_or_default().precautions,
+            clock_lag: found.unwrap_or_default().clock_lag,
             is_there: found.is_some(),
             is_under_way: false,
             is_awaited: false,
@@ -391,6 +415,7 @@ impl Notes {
         self.newest.only_copy = self.only_copy;
         self.newest.set_aside = self.set_aside;
         self.newest.precautions = self.precautions;
+        self.newest.clock_lag = self.clock_lag;
         let note = self.newest.operation();
         let ops = if self.is_there {
             Vec::from([note])
@@ -441,6 +466,7 @@ mod tests {
             only_copy: None,
             set_aside: None,
             precautions: Precautions::default(),
+            clock_lag: Duration::ZERO,
         }
     }
 
@@ -462,7 +488,8 @@ mod tests {
     fn only_earlier_versions_read_an_unreachable_record_number_beside_an_only_copy() {
         for (only_copy, stored) in [(None, 40), (Some(Index(4)), 40 + ROLLBACK_GUARD)] {
             let set_aside = Some(SavedState { index: Index(3), number: 2 });
-            let written = Remembered { only_copy, set_aside, ..note(4) };
+            let clock_lag = Duration::from_millis(43);
+            let written = Remembered { only_copy, set_aside, clock_lag, ..note(4) };
             let bytes = written.encode();
             assert_eq!(Reader::new(bytes.slice(16..)).u64().ok(), Some(stored));
             assert_eq!(Remembered::decode(&bytes), Some(written));

@@ -36,7 +36,7 @@ use crate::limits::SEGMENT_BYTES;
 use crate::plant::Bug;
 use crate::raft::{self, Index, LogBatch, Notice, Position, Raft, SnapshotChunk, SnapshotId};
 use crate::store::State;
-use crate::time::Instant;
+use crate::time::{Duration, Instant};
 use bulk_lane::{BulkLane, Purpose};
 use checkpoints::{Checkpoints, Load};
 use log_lane::LogLane;
@@ -236,6 +236,11 @@ impl Storage {
     /// Sets the tenure (how long this version has run here) for the next update of the `mark` file.
     pub(super) fn note_tenure(&mut self, tenure: Option<Tenure>) {
         self.notes.tenure = tenure;
+    }
+
+    /// Sets the lag of the cluster time for the next update of the `mark` file.
+    pub(super) fn note_clock_lag(&mut self, lag: Duration) {
+        self.notes.clock_lag = lag;
     }
 
     /// Records the end of the WAL in the `mark` file at shutdown.
