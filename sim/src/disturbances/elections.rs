@@ -38,7 +38,7 @@ pub(super) struct Elections {
     /// When the election in progress began, and at which candidate.
     began: (u64, usize),
     found: Found,
-    /// The first term of the election in progress, if a disturbance in [`PLACEMENT`] applied when it began.
+    /// The first term of the election in progress, if an automatic transfer had a cause when it began.
     placement_term: Option<Term>,
 }
 
@@ -56,7 +56,8 @@ pub(super) fn observe(world: &mut impl World, seat: usize, view: View) -> Verdic
     let ends = wins && (begins || known.is_open);
     if begins {
         let found = find_cause(world, (seat, now), &CAMPAIGN);
-        let may_be_placement = has_cause(world, (seat, now), &PLACEMENT);
+        let may_be_placement = has_cause(world, (seat, now), &PLACEMENT)
+            || reason == LeaderReason::Distance && has_cause(world, (seat, now), &DISTANCE);
         let known = world.stage().disturbances.elections.entry(history).or_default();
         (known.is_open, known.placement_term) = (true, may_be_placement.then_some(view.term));
         (known.began, known.found) = ((now, seat), found);

@@ -2,8 +2,12 @@
 //!
 //! A turn is one event-loop iteration. A checkpoint is a Raft snapshot on disk.
 
+use std::collections::BTreeSet;
+
+use quorra_core::identity::MemberId;
 use quorra_core::raft::{Index, Term};
 use quorra_core::replica::{AutoCompaction, Replica};
+use quorra_core::store::command::{Body, Command};
 
 use super::World;
 use crate::chance::nanos;
@@ -62,6 +66,17 @@ pub(crate) fn sample(world: &mut impl World) -> Vec<Sample> {
     samples
 }
 
+/// The member that publishes its name and URLs in this entry of a seat's log, if any.
+fn publisher(world: &mut impl World, seat: usize, index: Index) -> Option<MemberId> {
+    let (stage, member) = world.at(seat);
+    let entry =
+        stage.consensus.ledger().get(&index).or_else(|| member.replica?.raft().entry(index))?;
+    match Command::decode(entry.payload.clone()).ok()?.body {
+        Body::Publish { member, .. } => Some(member),
+        _ => None,
+    }
+}
+
 /// Checks that the cluster was idle since `rested`. `settled` was sampled once the cluster had recovered, and
 /// `rested` [`SETTLING`] later. Call this another [`WATCHED`] later.
 pub(crate) fn check(world: &mut impl World, settled: &[Sample], rested: &[Sample]) -> Verdict {
@@ -74,9 +89,17 @@ pub(crate) fn check(world: &mut impl World, settled: &[Sample], rested: &[Sample
     let turns_max = TURNS_MAX + 20 * beats * now.len() as u64;
     for ((settled, rested), Sample { seat, log, activity }) in settled.iter().zip(rested).zip(&now)
     {
-        // One more entry is allowed, because a member whose first write has timed out repeats it once.
-        Rule::Idle
-            .require(log.1 <= rested.log.1.next(), || format!("the log of m{seat} still grows"))?;
+        // Each member whose first write has timed out repeats it once.
+        let [before, since] =
+            [(settled.log.1, rested.log.1), (rested.log.1, log.1)].map(|(from, to)| {
+                BTreeSet::from_iter(
+                    (from.0 + 1..=to.0).filter_map(|it| publisher(world, *seat, Index(it))),
+                )
+            });
+        let allowed = since.difference(&before).count().max(1) as u64;
+        Rule::Idle.require(log.1.0 <= rested.log.1.0 + allowed, || {
+            format!("the log of m{seat} still grows")
+        })?;
         let turns = activity.turns - rested.activity.turns;
         Rule::Idle
             .require(turns <= turns_max, || format!("m{seat} takes {turns} turns a second"))?;
