@@ -188,7 +188,12 @@ impl Replica {
         let term = self.leads_in().filter(|_| !self.is_importing());
         let applied = self.machine.applied().index;
         let moment = Moment { now: self.now, time: self.keep_time(), applied };
+        let successor = self.raft.leader().filter(|_| is_stopping);
         let due = self.with_backups(effects, |schedule, context| {
+            // A successor that encrypts continues the backup. Its entries must not be stored in plaintext too.
+            if successor.and_then(|it| context.peers.reports.get(&it)?.key).is_some() {
+                schedule.end_plaintext_upload(context.now);
+            }
             schedule.advance(term, moment, context);
             let round = if is_stopping { None } else { context.barrier.due(moment) };
             (round, schedule.report(context))
