@@ -81,6 +81,7 @@ impl Host {
                 self.actions.push_back(Action::Log(Level::Error, line));
             }
         }
+        split.withdrawn_peers = self.links.withdrawn_peers();
         split.earlier_history = self.links.earlier_history();
         (split.explanations, split.refusal) = (explanations, self.arbiter.refusal());
         self.replica.freeze(self.arbiter.is_frozen());

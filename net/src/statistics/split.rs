@@ -24,6 +24,8 @@ pub struct Split {
     /// Arbitration has stopped this member from serving clients: either its history has lost to another one,
     /// or it pauses while the conflict lasts.
     pub(crate) is_withdrawn: bool,
+    /// The connected peers that announce the same about themselves.
+    pub(crate) withdrawn_peers: Vec<MemberId>,
     /// This member learned before its last restart that it was removed from the cluster.
     pub(crate) was_removed: bool,
     /// The history in which this member ran before it was restored.

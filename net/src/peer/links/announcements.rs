@@ -254,6 +254,11 @@ impl Links {
         }
     }
 
+    /// The connected peers that have paused or yielded.
+    pub(crate) fn withdrawn_peers(&self) -> Vec<MemberId> {
+        self.peers.keys().copied().filter(|id| !self.may_serve(*id)).collect()
+    }
+
     fn may_serve(&self, id: MemberId) -> bool {
         let control = self.peers.get(&id).and_then(|peer| peer.incoming.get(&Lane::Control));
         control.and_then(|it| self.connections.get(it)).is_none_or(|it| !it.is_withdrawn)

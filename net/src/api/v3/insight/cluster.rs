@@ -100,6 +100,12 @@ pub(super) fn verdict(standing: &Standing<'_>, view: View<'_>) -> (&'static str,
         Some((_, what)) => return ("warn", format!("Degraded: {what}. {reachable}."), led),
         None => {}
     }
+    if let Some(peer) = view.statistics.split.withdrawn_peers.first() {
+        let name = standing.name(*peer);
+        let what =
+            format!("Degraded: {name} serves no clients, because it has met another history.");
+        return ("warn", format!("{what} {reachable}."), led);
+    }
     if standing.working() < voters {
         return ("warn", format!("Degraded: {reachable}. {tolerance}"), led);
     }
@@ -110,15 +116,19 @@ pub(super) fn verdict(standing: &Standing<'_>, view: View<'_>) -> (&'static str,
     ("good", format!("Healthy: {reachable}. {tolerance}"), then)
 }
 
-/// What keeps running members from making progress, each with a description. The effects of a hung disk are
-/// omitted, because the hung disk is reported separately.
+/// What keeps running members from making progress, each with a description. The effects of a hung disk, or of
+/// a pause for another history, are omitted, because those causes are reported separately.
 pub(super) fn obstacles(standing: &Standing<'_>, view: View<'_>) -> Vec<(Obstacle, String)> {
     let name = |id| standing.name(id);
+    let split = &view.statistics.split;
+    let is_withdrawn =
+        |id| split.withdrawn_peers.contains(&id) || split.is_withdrawn && id == view.replica.id();
     let described = view.replica.obstacles().filter_map(|obstacle| {
         let what = match obstacle {
             Obstacle::NoCommits(id) if standing.working() >= standing.needed() => {
                 format!("{} leads, but cannot commit", name(id))
             }
+            Obstacle::Stalled(id) if is_withdrawn(id) => return None,
             Obstacle::Stalled(id) if standing.hung().all(|it| it.member.id != id) => {
                 format!("{} cannot store new writes", name(id))
             }
