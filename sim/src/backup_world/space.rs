@@ -34,7 +34,14 @@ impl BackupWorld {
         self.write(number);
         self.pass(STEP)?;
         let is_freed = |world: &Self| logs.iter().all(|it| !world.target.objects.contains_key(it));
-        let holds = self.wait(self.model.window + PATIENCE, is_freed)?;
+        let mut holds = self.wait(self.model.window + PATIENCE, is_freed)?;
+        // Other deletions may have made room for a full backup, which has replaced the newest one. The log is
+        // then needed until the new one is as old as the window.
+        let fulls =
+            Vec::from_iter(self.target.catalog().fulls(series).map(|it| Some(it.end.index)));
+        if !holds && !fulls.contains(&newest) && fulls.iter().any(|it| *it > newest) {
+            holds = self.wait(self.model.window + PATIENCE, is_freed)?;
+        }
         Rule::Retention
             .require(holds, || format!("c{number} keeps some of {logs:?} on a full target"))?;
         self.trace.count("full targets");
