@@ -221,6 +221,12 @@ fn played(tool: &str, server: &str, name: &str, recorded: &str) -> String {
     });
     let mut transcript = String::new();
     for step in steps(recorded) {
+        // The leader lowers the cluster version some time after a downgrade is enabled, and this step prints it.
+        if step.command == "downgrade cancel" && transcript.contains("Downgrade enable success") {
+            wait_for("the lower cluster version", || {
+                member.json("/version").filter(|it| it["etcdcluster"] == "3.6.0")
+            });
+        }
         perform(tool, &step, member, &mut names, &mut transcript);
     }
     transcript
