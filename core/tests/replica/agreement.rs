@@ -2,11 +2,14 @@
 //!
 //! The *cluster time* is the timestamp that leaders put in log entries, by which v2 keys expire.
 
+use std::cell::Cell;
+use std::rc::Rc;
+
 use quorra_core::disk::File;
 use quorra_core::identity::MemberId;
 use quorra_core::limits::SET_ASIDE_STATES_MAX;
-use quorra_core::raft::Notice;
-use quorra_core::replica::{Reply, Response};
+use quorra_core::raft::{self, Notice};
+use quorra_core::replica::{Message, Reply, Response};
 use quorra_core::time::Duration;
 
 use crate::cluster::Cluster;
@@ -69,6 +72,32 @@ fn a_lock_keeps_its_ttl_if_all_members_restart_while_the_cluster_time_lags() {
         wait_seconds(&mut cluster, 1);
         assert!(!is_there(&cluster.call(MemberId(1), get("/lock"))), "the downtime counts");
     }
+}
+
+#[test]
+fn a_delayed_entry_does_not_set_back_the_time_that_the_leader_has_reported() {
+    let mut cluster = Cluster::started(3);
+    let leader = cluster.leader().expect("it was started");
+    let follower = MemberId(leader.0 % 3 + 1);
+    cluster.holds = Box::new(move |_, to, message| {
+        to == follower && matches!(message, Message::Raft(raft::Message::Append { .. }))
+    });
+    cluster.call(leader, set("/lock", "v", Some(20)));
+    wait_seconds(&mut cluster, 2);
+
+    let reported = Rc::new(Cell::new(None));
+    let recorder = Rc::clone(&reported);
+    cluster.holds = Box::new(move |from, _, message| {
+        let Message::Report(report) = message else { return false };
+        if from == follower {
+            recorder.set(report.time);
+        }
+        // Another report of the leader would correct a wrong time.
+        from == leader
+    });
+    cluster.release();
+    cluster.wait(|_| reported.get().is_some());
+    assert_eq!(reported.get(), Some(cluster.now.wall));
 }
 
 /// A stopped cluster of `size` members in which the key `k` has this value.
