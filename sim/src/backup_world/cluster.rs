@@ -32,6 +32,8 @@ pub(super) struct Member {
     pub(super) replica: Option<Box<Replica>>,
     /// Its next start has `--force-new-cluster`.
     pub(super) is_forced: bool,
+    /// How many nanoseconds longer its backup tasks take to reach the target.
+    pub(super) upload_delay: u64,
     is_isolated: bool,
     is_stopping: bool,
     /// The last term in which this member has proposed a cluster key, which backups need before they start.
@@ -51,6 +53,7 @@ impl Member {
             incarnation: 0,
             replica: None,
             is_forced: false,
+            upload_delay: 0,
             is_isolated: false,
             is_stopping: false,
             keyed_in: Term(0),

@@ -8,6 +8,8 @@
 mod advice;
 mod cluster;
 mod damage;
+#[cfg(test)]
+mod final_upload_tests;
 mod health;
 mod items;
 mod model;
@@ -151,7 +153,8 @@ impl BackupWorld {
         while self.now < end {
             for (number, cluster) in self.clusters.iter_mut().enumerate() {
                 for upload in cluster.run(self.now, &mut self.model.histories[number])? {
-                    self.uploads.push(self.now + self.target.latency(), (number, upload));
+                    let delay = cluster.members[upload.sender.seat].upload_delay;
+                    self.uploads.push(self.now + delay + self.target.latency(), (number, upload));
                 }
             }
             let deadlines = self.clusters.iter().filter_map(Cluster::deadline);

@@ -22,14 +22,14 @@ impl BackupWorld {
         Flags { destination: Some(Destination::Shared), keys: self.model.keys.clone() }
     }
 
-    fn new_members(&mut self, cluster: ClusterId) -> Vec<Member> {
+    pub(super) fn new_members(&mut self, cluster: ClusterId) -> Vec<Member> {
         let all = Vec::from_iter((0..self.chance.pick(&[1, 3, 3])).map(identity));
         let bootstraps = all.iter().map(|own| member::bootstrap(cluster, own.id, all.clone()));
         bootstraps.map(|it| Member::new(it, self.right_flags(), self.chance.fork())).collect()
     }
 
     /// Starts a cluster that has its parent's writes up to the revision `kept`.
-    fn launch(&mut self, members: Vec<Member>, origin: Origin, kept: i64) -> Verdict {
+    pub(super) fn launch(&mut self, members: Vec<Member>, origin: Origin, kept: i64) -> Verdict {
         let number = self.clusters.len();
         self.note(format!("c{number} starts with {} members: {origin:?}", members.len()));
         let mut cluster = Cluster::new(members, self.settings.clone(), self.chance.fork());
@@ -145,6 +145,11 @@ impl BackupWorld {
             self.note(format!("c{number} m{seat} is stopped"));
             self.clusters[number].stop(seat);
         }
+        self.check_final_upload(number)
+    }
+
+    /// Waits for the stopping members to exit, and requires that the backup has every write.
+    pub(super) fn check_final_upload(&mut self, number: usize) -> Verdict {
         let has_stopped = self.wait(6 * SECOND, |world| !world.clusters[number].is_stopping())?;
         Rule::LastUpload.require(has_stopped, || format!("c{number} does not stop"))?;
         // If no WAL is kept just for the backup (`spool_bytes` is 0), entries may be gone before their

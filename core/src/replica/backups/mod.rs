@@ -182,18 +182,16 @@ impl Replica {
 
     /// Starts what is due.
     pub(super) fn advance_backups(&mut self, effects: &mut Effects) {
-        let Some(is_stopping) = self.backups.as_ref().map(|it| it.stop_by.is_some()) else {
-            return;
-        };
+        let Some(backups) = &self.backups else { return };
         let term = self.leads_in().filter(|_| !self.is_importing());
+        // A follower that is stopping can still be elected, and acknowledge writes.
+        if self.stopping_since.is_some() && backups.stop_by.is_none() && term.is_some() {
+            self.begin_last_upload();
+        }
+        let is_stopping = self.backups.as_ref().is_some_and(|it| it.stop_by.is_some());
         let applied = self.machine.applied().index;
         let moment = Moment { now: self.now, time: self.keep_time(), applied };
-        let successor = self.raft.leader().filter(|_| is_stopping);
         let due = self.with_backups(effects, |schedule, context| {
-            // A successor that encrypts continues the backup. Its entries must not be stored in plaintext too.
-            if successor.and_then(|it| context.peers.reports.get(&it)?.key).is_some() {
-                schedule.end_plaintext_upload(context.now);
-            }
             schedule.advance(term, moment, context);
             let round = if is_stopping { None } else { context.barrier.due(moment) };
             (round, schedule.report(context))

@@ -74,6 +74,17 @@ impl Context<'_> {
         self.record().is_none() && self.peers.reports.values().any(|report| report.key.is_some())
     }
 
+    /// Whether a leader has encrypted the backup, and this member may not continue it in plaintext. A leader's
+    /// key alone proves nothing, because that leader may be unable to reach the target.
+    pub(super) fn forbids_plaintext(&self) -> bool {
+        let has_encrypted = |report: &Report| {
+            report.key.is_some() && report.progress.as_ref().is_some_and(|it| it.complete.is_some())
+        };
+        let is_recorded = self.record().is_some_and(|record| record.key.is_some());
+        !self.safeguards.allows_plaintext
+            && (is_recorded || self.peers.reports.values().any(has_encrypted))
+    }
+
     /// Checks that a member with these keys may continue the backup. `found` is the key that the
     /// target shows, if any.
     pub(super) fn admit(&self, keys: &KeyRing, found: Option<KeyId>) -> Result<(), String> {

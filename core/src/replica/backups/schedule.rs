@@ -71,13 +71,6 @@ impl Schedule {
         }
     }
 
-    /// Ends the final upload if this member has no encryption key.
-    pub(super) fn end_plaintext_upload(&mut self, now: Now) {
-        if self.session.is_some() && self.standby.keys.current.is_none() {
-            self.switch(None, None, now);
-        }
-    }
-
     /// Starts the tasks that are due. `term` is set only while this member is the leader and its state can be
     /// trusted.
     pub(super) fn advance(

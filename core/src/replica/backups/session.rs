@@ -38,6 +38,8 @@ enum Stage {
     Confirming(u64, Box<Takeover>),
     Comparing((ReadId, DiskRead, Index), Box<Takeover>),
     Writing(Box<Uploads>),
+    /// The final upload was in plaintext, and has ended because a successor has encrypted the backup.
+    Superseded,
 }
 
 struct Uploads {
@@ -136,10 +138,11 @@ impl Session {
 
     /// Whether a shutdown has no upload left to wait for.
     pub(super) fn is_finished(&self, applied: Index) -> bool {
-        self.uploads().is_some_and(|uploads| match &uploads.log {
-            Some(log) => log.has_stored(applied),
-            None => uploads.full.ordered().is_none(),
-        })
+        matches!(self.stage, Stage::Superseded)
+            || self.uploads().is_some_and(|uploads| match &uploads.log {
+                Some(log) => log.has_stored(applied),
+                None => uploads.full.ordered().is_none(),
+            })
     }
 
     pub(super) fn advance(&mut self, clock: &ClockWatch, context: &mut Context<'_>) {
@@ -170,6 +173,10 @@ impl Session {
             _ => {}
         }
         let Stage::Writing(uploads) = &mut self.stage else { return };
+        if context.is_stopping && uploads.key.is_none() && context.forbids_plaintext() {
+            self.stage = Stage::Superseded;
+            return;
+        }
         if core::mem::take(&mut self.wants_full) {
             uploads.full.hurry();
         }

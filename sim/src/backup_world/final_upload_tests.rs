@@ -1,0 +1,82 @@
+//! Clean stops while the operator enables backup encryption one member at a time.
+
+use quorra_core::identity::ClusterId;
+use quorra_core::replica::Request;
+
+use super::model::Origin;
+use super::{BackupWorld, SECOND, STEP};
+use crate::case::Case;
+use crate::check::Verdict;
+use crate::trace::Trace;
+
+/// Runs `scenario` on several clusters of three. It gets the leader, which has no key and a slow connection
+/// to the target, and the followers, which have a key. The last write is not uploaded yet.
+fn during_rollout(scenario: impl Fn(&mut BackupWorld, usize, [usize; 2]) -> Verdict) {
+    let run = |seed| {
+        let mut world = BackupWorld::of_case(seed, &Case::default(), Trace::new(false));
+        world.settings.policy.spool_bytes = 1 << 20;
+        world.hazards.old_format = false;
+        let mut members = Vec::new();
+        while members.len() != 3 {
+            members = world.new_members(ClusterId(1));
+        }
+        world.launch(members, Origin::Empty, 0)?;
+        world.pass(6 * SECOND)?;
+        let leader = world.clusters[0].leader().expect("no fault has struck");
+        world.rotate_key();
+        world.clusters[0].members[leader].flags.keys.clear();
+        world.pass(4 * SECOND)?;
+        world.clusters[0].members[leader].upload_delay = SECOND;
+        world.pass(3 * STEP)?;
+        world.write(0);
+        world.pass(STEP / 10)?;
+        scenario(&mut world, leader, [(leader + 1) % 3, (leader + 2) % 3])
+    };
+    for seed in 0..8 {
+        run(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation:?}"));
+    }
+}
+
+#[test]
+fn a_leader_without_a_key_finishes_its_upload_if_its_successor_cannot_reach_the_target() {
+    during_rollout(|world, leader, followers| {
+        for follower in followers {
+            world.clusters[0].members[follower].upload_delay = 1_000 * SECOND;
+        }
+        world.clusters[0].stop(leader);
+        world.check_final_upload(0)
+    });
+}
+
+#[test]
+fn a_leader_without_a_key_ends_its_upload_once_its_successor_has_encrypted_the_backup() {
+    during_rollout(|world, leader, _| {
+        world.clusters[0].stop(leader);
+        // The world checks the key of every piece.
+        for _ in 0..25 {
+            world.write(0);
+            world.pass(STEP)?;
+        }
+        assert!(world.model.histories[0].encrypted.is_some());
+        Ok(())
+    });
+}
+
+#[test]
+fn a_member_that_is_elected_while_it_stops_uploads_its_entries() {
+    during_rollout(|world, leader, [successor, _]| {
+        let before = world.model.histories[0].revision;
+        let cluster = &mut world.clusters[0];
+        cluster.stop(successor);
+        let id = cluster.members[successor].bootstrap.member;
+        cluster.ask(leader, Request::TransferLeadership(id));
+        for _ in 0..100 {
+            if world.clusters[0].is_stopping() {
+                world.write(0);
+                world.pass(STEP / 4)?;
+            }
+        }
+        assert!(world.model.histories[0].revision > before, "the successor has committed writes");
+        world.check_final_upload(0)
+    });
+}
