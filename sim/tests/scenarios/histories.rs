@@ -381,6 +381,10 @@ fn a_larger_recovery_pauses_only_the_member_that_it_has_added_or_removed() {
         let mut s = two_recoveries(smaller_adds);
         s.expect_unavailable(paused);
         serving.into_iter().for_each(|at| s.expect(at, "key", "forced"));
+        if !smaller_adds {
+            let verdict = s.doctor(3).verdict;
+            assert!(verdict.contains("serves no clients, because it has met another"), "{verdict}");
+        }
         [1, 5, 6].into_iter().for_each(|at| s.expect(at, "key", "larger"));
         [1, 5, 6].into_iter().for_each(|at| s.kill(at));
         s.expect(paused, "key", "forced");

@@ -128,7 +128,7 @@ pub(super) fn obstacles(standing: &Standing<'_>, view: View<'_>) -> Vec<(Obstacl
             Obstacle::NoCommits(id) if standing.working() >= standing.needed() => {
                 format!("{} leads, but cannot commit", name(id))
             }
-            Obstacle::Stalled(id) if is_withdrawn(id) => return None,
+            Obstacle::Stalled(id) | Obstacle::NoLeader(id) if is_withdrawn(id) => return None,
             Obstacle::Stalled(id) if standing.hung().all(|it| it.member.id != id) => {
                 format!("{} cannot store new writes", name(id))
             }

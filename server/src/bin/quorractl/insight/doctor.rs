@@ -90,7 +90,9 @@ fn conclude(mut report: Value, mut findings: Vec<Value>) -> Value {
     if let Some(worst) = findings.first().filter(|it| severity(it) > 0)
         && let Some(rest) = text(&report["verdict"]).strip_prefix("Healthy: ")
     {
-        report["verdict"] = format!("Needs attention: {}. {rest}", text(&worst["what"])).into();
+        let what = text(&worst["what"]);
+        let rest = rest.strip_suffix(&format!(" {what}.")).unwrap_or(rest);
+        report["verdict"] = format!("Needs attention: {what}. {rest}").into();
     }
     if let Some(fields) = report.as_object_mut() {
         fields.remove("protections");
@@ -311,6 +313,16 @@ mod tests {
         ];
         let merged = merge(&Answers { told, silent: Vec::new(), endpoints: Vec::new() });
         assert_eq!(merged["findings"], json!([failing]));
+    }
+
+    #[test]
+    fn the_verdict_does_not_repeat_its_finding() {
+        let verdict = "Healthy: 2 of 2 members are reachable. The cluster tolerates 0 failures.";
+        let finding = json!({ "level": "warn", "what": "The cluster tolerates 0 failures" });
+        assert_eq!(
+            conclude(json!({ "verdict": verdict }), vec![finding])["verdict"],
+            "Needs attention: The cluster tolerates 0 failures. 2 of 2 members are reachable."
+        );
     }
 
     #[test]
