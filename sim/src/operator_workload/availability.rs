@@ -27,6 +27,8 @@ const INTERVAL: u64 = SECOND / 20;
 /// How long a pause may outlast the other cluster: a dead peer's connections must end, and what it last
 /// announced about its history must expire.
 const AFTERMATH: u64 = 15 * SECOND;
+/// How long its peers may still count a host that has lost power as connected.
+const PEER_TIMEOUT: u64 = 5 * SECOND + 2 * INTERVAL;
 
 #[derive(Debug, Default)]
 pub(super) struct Availability {
@@ -34,6 +36,8 @@ pub(super) struct Availability {
     /// that was forced.
     parents: BTreeMap<HistoryId, (HistoryId, MemberId)>,
     excused_until: [u64; MACHINES],
+    /// When each machine was last seen running, with its history and its member.
+    last_seen: [Option<(u64, HistoryId, MemberId)>; MACHINES],
     next_check: u64,
 }
 
@@ -73,15 +77,24 @@ impl OperatorWorld {
                 continue;
             };
             let replica = process.host.replica();
+            self.availability.last_seen[at] =
+                self.services[at].history.map(|history| (now, history, replica.id()));
             // A removed member serves no clients in any case.
             if replica.membership().removed.contains(&replica.id()) {
                 continue;
             }
+            let is_contested = |has_quorum: fn(&Self, usize) -> bool| {
+                (0..MACHINES).any(|rival| self.may_pause(rival, at, || has_quorum(self, rival)))
+            };
             if self.ledger.has_split
                 && (self.fleet.is_paused(at)
-                    || (0..MACHINES).any(|rival| self.may_pause(rival, at)))
+                    || is_contested(|it, rival| it.runs_with_quorum(rival, |_| true)))
             {
                 self.availability.excused_until[at] = now + AFTERMATH;
+            } else if self.ledger.has_split && is_contested(Self::may_report_quorum) {
+                // This member may have started after the other cluster lost its quorum.
+                let until = &mut self.availability.excused_until[at];
+                *until = (now + AFTERMATH - PEER_TIMEOUT).max(*until);
             }
             let is_replaced = self.has_overruled
                 || self
@@ -115,7 +128,18 @@ impl OperatorWorld {
         voters.iter().filter(runs).count() > voters.len() / 2
     }
 
-    fn may_pause(&self, rival: usize, at: usize) -> bool {
+    /// Whether this member has a quorum, counting the voters whose failure it may not have noticed yet.
+    fn may_report_quorum(&self, at: usize) -> bool {
+        let seen = self.availability.last_seen.into_iter().flatten();
+        let recent = seen.filter(|(time, history, _)| {
+            self.fleet.now < time + PEER_TIMEOUT && Some(*history) == self.services[at].history
+        });
+        let heard = Vec::from_iter(recent.map(|it| it.2).chain(self.side_of(at).map(|it| it.1)));
+        let voters = self.fleet.machines[at].voters();
+        voters.iter().filter(|it| heard.contains(it)).count() > voters.len() / 2
+    }
+
+    fn may_pause(&self, rival: usize, at: usize, has_quorum: impl Fn() -> bool) -> bool {
         let [Some(theirs), Some(ours)] = [rival, at].map(|it| self.fleet.machines[it].replica())
         else {
             return false;
@@ -142,7 +166,6 @@ impl OperatorWorld {
             && ours.membership().members.keys().any(|it| list.removed.contains(it))
             && list.members.values().any(|it| it.client_urls.is_empty())
             && list.members.values().any(|it| it.peer_urls.contains(&peer_url(at)));
-        (is_counted || is_forced_peer || is_sibling)
-            && (has_more || self.runs_with_quorum(rival, |_| true))
+        (is_counted || is_forced_peer || is_sibling) && (has_more || has_quorum())
     }
 }

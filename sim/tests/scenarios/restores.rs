@@ -37,6 +37,21 @@ fn a_joining_member_does_not_pass_the_old_log_on_to_a_restored_one() {
 }
 
 #[test]
+fn a_restored_member_serves_once_the_old_cluster_has_noticed_the_loss_of_its_quorum() {
+    let mut s = Scenario::start(1);
+    (1..3).for_each(|at| s.join(at));
+    let snapshot = saved(&mut s);
+    s.power_off(2);
+    s.restore(0, &snapshot);
+    s.restart(0);
+    s.until("m0 runs", |s| s.replica(0).is_some());
+    s.wait(seconds(2));
+    s.expect_unavailable(0);
+    s.wait(seconds(7));
+    s.expect(0, "key", "saved");
+}
+
+#[test]
 fn a_second_restore_of_one_host_after_the_other_takes_effect() {
     let mut s = Scenario::start(3);
     let snapshot = saved(&mut s);
