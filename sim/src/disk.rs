@@ -172,6 +172,8 @@ pub struct Disk {
     has_suffered: bool,
     /// The checkpoints of which a write was lost, misdirected or refused.
     miswritten: BTreeSet<File>,
+    /// The last write to the `mark` file failed for lack of space.
+    pub(crate) has_refused_mark: bool,
     /// See [`Self::has_failed`].
     has_failed: bool,
     /// See [`Self::may_have_lost`].
@@ -209,6 +211,7 @@ impl Disk {
             lacks_log,
             has_suffered,
             miswritten: BTreeSet::new(),
+            has_refused_mark: false,
             has_failed: false,
             may_have_lost: false,
             is_repairing: false,
@@ -266,7 +269,11 @@ impl Disk {
         let mut touched = Vec::new();
         for (ticket, ops) in batches {
             for op in ops {
-                if !self.can_perform(&op) {
+                let fails = !self.can_perform(&op);
+                if matches!(op, DiskOp::Write { file: File::Mark, .. }) {
+                    self.has_refused_mark = fails;
+                }
+                if fails {
                     self.run_out_of_space(op);
                     return Completion { ticket: ticket.0, failure: Some(Failure::Full) };
                 }

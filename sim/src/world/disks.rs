@@ -128,10 +128,11 @@ fn start_from(
 }
 
 /// Cuts the newest WAL records off a copy of an intact disk. A start from it must not silently lose them.
+/// Only the `mark` file reveals that loss, so this does not hold while a full disk keeps it out of date.
 pub(crate) fn check_truncated_copy(world: &mut impl World, seat: usize) -> Verdict {
     let disk = world.at(seat).1.disk;
     let mut copy = disk.platter();
-    if disk.is_damaged() || disk.may_have_lost() || !copy.truncate_log() {
+    if disk.is_damaged() || disk.may_have_lost() || disk.has_refused_mark || !copy.truncate_log() {
         return Ok(());
     }
     let Ok(replica) = start_from(world, seat, copy) else { return Ok(()) };
