@@ -9,10 +9,12 @@
 //! | `connections`, `peer` | connect the clients to the fleet |
 //! | `generated` | runs the generator and the model of the store against any cluster, under faults |
 //! | `http_api` | adds requests for `/kv` and `/services` to those, and checks them against the same model |
-//! | `session`, `clients`, `administrator`, `generator`, `gateway` | when requests are sent, which ones, and with which fields |
+//! | `session`, `clients` | decide when the clients send requests, and which ones |
+//! | `administrator` | sets up and changes users, roles, alarms and limits |
+//! | `generator`, `gateway` | fill v3 requests with random fields, and encode them as JSON for the gateway |
 //! | `scenes` | overloads and sizes that the generator does not reach |
 //! | `endurance` | stalled clients, repeated waits for buffer space, and writes that time out |
-//! | `application`, `ledger` | follow the log with the models |
+//! | `application`, `ledger` | apply the member's Raft log to the reference models, and keep their state after each entry |
 //! | `store`, `validation`, `operations`, `permissions`, `tokens` | the model of the v3 API |
 //! | `checker`, `v2`, `v3`, `admin_responses`, `browsing`, `snapshots`, `response` | compare responses; `response` lists the exceptions |
 //! | `watches`, `watch`, `v2_watches` | compare streams |

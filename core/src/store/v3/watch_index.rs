@@ -199,8 +199,10 @@ impl WatchIndex {
         all.map(|(watcher, _)| *watcher)
     }
 
-    /// Marks the watched intervals that contain a changed key. While large deletions are unfinished, changes
-    /// may be reported out of revision order, but no later call reports one before `since`.
+    /// Marks the watched intervals that contain `key` as changed at revision `since` or later.
+    ///
+    /// Large deletions run in slices, so calls may arrive out of revision order. The caller must pass the
+    /// oldest revision that is still incomplete as `since`, so that no later call is for an older change.
     pub(super) fn hit(&mut self, key: &Bytes, since: i64) {
         if self.watchers.is_empty() {
             return;

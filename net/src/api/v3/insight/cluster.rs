@@ -116,8 +116,9 @@ pub(super) fn verdict(standing: &Standing<'_>, view: View<'_>) -> (&'static str,
     ("good", format!("Healthy: {reachable}. {tolerance}"), then)
 }
 
-/// What keeps running members from making progress, each with a description. The effects of a hung disk, or of
-/// a pause for another history, are omitted, because those causes are reported separately.
+/// The obstacles that block the progress of running members, each with a description. Omits those caused by a
+/// hung disk, or by a member that has stopped serving clients because of a split brain. Those two causes are
+/// reported separately.
 pub(super) fn obstacles(standing: &Standing<'_>, view: View<'_>) -> Vec<(Obstacle, String)> {
     let name = |id| standing.name(id);
     let split = &view.statistics.split;

@@ -95,7 +95,7 @@ pub fn set_lock_limit(_value: u64) -> io::Result<()> {
     Err(ErrorKind::Unsupported.into())
 }
 
-/// There is no such limit.
+/// Always `None`. Only Linux has `RLIMIT_LOCKS`, whose soft limit is used there to tag a process tree.
 pub fn lock_limit(_: Pid) -> Option<u64> {
     None
 }
