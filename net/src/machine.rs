@@ -57,6 +57,11 @@ pub trait Machine {
         false
     }
 
+    /// Whether a requested stop has writes left to upload to the backup. The driver warns if it exits then.
+    fn has_unfinished_upload(&self) -> bool {
+        false
+    }
+
     /// The bytes that wait to be written to a connection; empty if there are none.
     fn output(&mut self, connection: ConnectionId) -> &[u8];
 

@@ -365,6 +365,10 @@ impl Machine for Host {
         self.clients.budget.is_short
     }
 
+    fn has_unfinished_upload(&self) -> bool {
+        self.replica.has_unfinished_upload()
+    }
+
     fn output(&mut self, connection: ConnectionId) -> &[u8] {
         self.deadline.take();
         match self.clients.connections.get_mut(&connection) {

@@ -278,31 +278,29 @@ impl<M: Machine> Reactor<M> {
         if let Some(stop) = self.waiter.supervisor.take_stop(signalled, self.stop_before.is_some())
         {
             if matches!(stop, Stop::Immediate) {
-                return Some(Ended::Interrupted);
+                return Some(self.stopped(Ended::Interrupted));
             }
             let upload = Duration::from_secs(if self.backs_up() { BACKUP_STOP_SECONDS } else { 0 });
             self.stop_before = Some(now.monotonic + STOP_TIME_MAX + upload);
             self.host.input(now, Input::Stop);
         }
         let late = self.stop_before.is_some_and(|deadline| deadline <= now.monotonic);
-        late.then(|| self.stopped(now))
+        late.then(|| self.stopped(Ended::Gracefully))
     }
 
     fn backs_up(&self) -> bool {
         self.workers.as_ref().is_some_and(|it| it.backups.is_some())
     }
 
-    /// Ends a requested stop. If the stop has used up `BACKUP_STOP_SECONDS`, the last backup upload cannot
-    /// have finished, so this logs a warning.
-    fn stopped(&self, now: Now) -> Ended {
-        if self.backs_up() && self.stop_before.is_some_and(|it| it <= now.monotonic + STOP_TIME_MAX)
-        {
+    /// Ends a requested stop, with a warning if the backup may be incomplete.
+    fn stopped(&self, how: Ended) -> Ended {
+        if self.host.has_unfinished_upload() {
             log::warn!(
-                "the last upload did not finish in {BACKUP_STOP_SECONDS} s, so the backup may lack the \
-                 newest writes. Keep the data directory until a member has uploaded them"
+                "the last upload did not finish, so the backup may lack the newest writes. Keep the \
+                 data directory until a member has uploaded them"
             );
         }
-        Ended::Gracefully
+        how
     }
 
     /// Delivers results from the disk, worker and dialer threads to the host, and applies a changed CRL.
@@ -431,7 +429,9 @@ impl<M: Machine> Reactor<M> {
                         exporter.export(spans);
                     }
                 }
-                Action::Stop(StopReason::Asked) => return Ok(Some(self.stopped(now))),
+                Action::Stop(StopReason::Asked) => {
+                    return Ok(Some(self.stopped(Ended::Gracefully)));
+                }
                 // As in etcd, removal is not a failure, so that a service manager does not restart the
                 // member.
                 Action::Stop(reason @ StopReason::Removed) => {

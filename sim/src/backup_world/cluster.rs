@@ -34,6 +34,8 @@ pub(super) struct Member {
     pub(super) is_forced: bool,
     /// How many nanoseconds longer its backup tasks take to reach the target.
     pub(super) upload_delay: u64,
+    /// At its last clean exit, it warned that the backup may lack writes.
+    pub(super) has_warned: bool,
     is_isolated: bool,
     is_stopping: bool,
     /// The last term in which this member has proposed a cluster key, which backups need before they start.
@@ -54,6 +56,7 @@ impl Member {
             replica: None,
             is_forced: false,
             upload_delay: 0,
+            has_warned: false,
             is_isolated: false,
             is_stopping: false,
             keyed_in: Term(0),
@@ -133,6 +136,7 @@ impl Cluster {
                 continue;
             }
             member.incarnation += 1;
+            member.has_warned = false;
             member.published_in = Term(0);
             let Settings { knobs, policy, safeguards } = &self.settings;
             let (id, seed) = (member.bootstrap.member, self.chance.bits());
@@ -281,6 +285,7 @@ impl Cluster {
             Effect::Job(id, job) => member.inbox.push(Input::Job(id, job.simulated())),
             Effect::Stop(reason) => {
                 assert_eq!(reason, StopReason::Asked, "m{seat} exits");
+                member.has_warned = member.replica.as_ref()?.has_unfinished_upload();
                 self.crash(seat);
             }
             Effect::Reply(..) | Effect::Members | Effect::Notice(_) => {}

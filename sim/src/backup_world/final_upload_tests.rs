@@ -1,17 +1,17 @@
-//! Clean stops while the operator enables backup encryption one member at a time.
+//! The final upload at a clean stop, mostly while the operator enables encryption one member at a time.
 
 use quorra_core::identity::ClusterId;
 use quorra_core::replica::Request;
 
 use super::model::Origin;
 use super::{BackupWorld, SECOND, STEP};
+use crate::backup_target::Target;
 use crate::case::Case;
 use crate::check::Verdict;
 use crate::trace::Trace;
 
-/// Runs `scenario` on several clusters of three. It gets the leader, which has no key and a slow connection
-/// to the target, and the followers, which have a key. The last write is not uploaded yet.
-fn during_rollout(scenario: impl Fn(&mut BackupWorld, usize, [usize; 2]) -> Verdict) {
+/// Runs `scenario` on several clusters of three that have a backup. It gets the leader.
+fn with_backup(scenario: impl Fn(&mut BackupWorld, usize) -> Verdict) {
     let run = |seed| {
         let mut world = BackupWorld::of_case(seed, &Case::default(), Trace::new(false));
         world.settings.policy.spool_bytes = 1 << 20;
@@ -23,6 +23,17 @@ fn during_rollout(scenario: impl Fn(&mut BackupWorld, usize, [usize; 2]) -> Verd
         world.launch(members, Origin::Empty, 0)?;
         world.pass(6 * SECOND)?;
         let leader = world.clusters[0].leader().expect("no fault has struck");
+        scenario(&mut world, leader)
+    };
+    for seed in 0..8 {
+        run(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation:?}"));
+    }
+}
+
+/// `scenario` gets the leader, which has no key and a slow connection to the target, and the followers, which
+/// have a key. The last write is not uploaded yet.
+fn during_rollout(scenario: impl Fn(&mut BackupWorld, usize, [usize; 2]) -> Verdict) {
+    with_backup(|world, leader| {
         world.rotate_key();
         world.clusters[0].members[leader].flags.keys.clear();
         world.pass(4 * SECOND)?;
@@ -30,11 +41,8 @@ fn during_rollout(scenario: impl Fn(&mut BackupWorld, usize, [usize; 2]) -> Verd
         world.pass(3 * STEP)?;
         world.write(0);
         world.pass(STEP / 10)?;
-        scenario(&mut world, leader, [(leader + 1) % 3, (leader + 2) % 3])
-    };
-    for seed in 0..8 {
-        run(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation:?}"));
-    }
+        scenario(world, leader, [(leader + 1) % 3, (leader + 2) % 3])
+    });
 }
 
 #[test]
@@ -78,5 +86,45 @@ fn a_member_that_is_elected_while_it_stops_uploads_its_entries() {
         }
         assert!(world.model.histories[0].revision > before, "the successor has committed writes");
         world.check_final_upload(0)
+    });
+}
+
+#[test]
+fn a_leader_of_a_busy_cluster_exits_without_a_warning_once_its_successor_uploads() {
+    with_backup(|world, leader| {
+        world.clusters[0].members[leader].upload_delay = SECOND;
+        world.write(0);
+        world.pass(STEP / 10)?;
+        world.clusters[0].stop(leader);
+        let deadline = world.now + 4 * SECOND;
+        while world.clusters[0].is_stopping() {
+            assert!(world.now < deadline, "the upload runs until its time limit");
+            world.write(0);
+            world.pass(STEP / 2)?;
+        }
+        assert!(!world.clusters[0].members[leader].has_warned);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_member_warns_if_it_exits_with_writes_that_no_series_can_take() {
+    with_backup(|world, leader| {
+        world.write(0);
+        world.pass(STEP / 10)?;
+        world.clusters[0].crash_all();
+        // Alone, this member cannot be elected, so it cannot begin a series on the empty target.
+        world.target = Target::new(world.chance.fork());
+        world.clusters[0].start(world.now)?;
+        world.clusters[0].isolate(leader, true);
+        for other in [(leader + 1) % 3, (leader + 2) % 3] {
+            world.clusters[0].crash(other);
+        }
+        world.pass(STEP)?;
+        world.clusters[0].stop(leader);
+        world.pass(4 * SECOND)?;
+        assert!(!world.clusters[0].is_stopping(), "there is no upload to wait for");
+        assert!(world.clusters[0].members[leader].has_warned);
+        Ok(())
     });
 }

@@ -153,8 +153,9 @@ impl BackupWorld {
         let has_stopped = self.wait(6 * SECOND, |world| !world.clusters[number].is_stopping())?;
         Rule::LastUpload.require(has_stopped, || format!("c{number} does not stop"))?;
         // If no WAL is kept just for the backup (`spool_bytes` is 0), entries may be gone before their
-        // upload.
-        if self.settings.policy.spool_bytes == 0 {
+        // upload. A member must then warn of that.
+        let has_warned = self.clusters[number].members.iter().any(|it| it.has_warned);
+        if self.settings.policy.spool_bytes == 0 && has_warned {
             return Ok(());
         }
         let own = self.model.writers.iter().filter(|(_, writers)| writers.contains(&number));

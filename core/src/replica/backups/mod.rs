@@ -284,8 +284,22 @@ impl Replica {
     pub(super) fn last_upload_deadline(&self) -> Option<Instant> {
         let backups = self.backups.as_ref()?;
         let deadline = backups.stop_by.filter(|deadline| self.now.monotonic < *deadline)?;
-        let is_finished =
-            backups.schedule.session.as_ref()?.is_finished(self.machine.applied().index);
-        (!is_finished).then_some(deadline)
+        let is_possible = !backups.schedule.session.as_ref()?.lacks_series();
+        (is_possible && self.has_unfinished_upload()).then_some(deadline)
+    }
+
+    /// Whether this member has begun the final upload at shutdown, and the backup may still lack its writes.
+    /// If that holds when the member exits, the operator must keep its data directory.
+    #[must_use]
+    pub fn has_unfinished_upload(&self) -> bool {
+        let backups = self.backups.as_ref().filter(|it| it.stop_by.is_some());
+        let Some(session) = backups.and_then(|it| it.schedule.session.as_ref()) else {
+            return false;
+        };
+        // A successor's first round of uploads includes every entry of the earlier terms. It also takes
+        // over the later ones, with which this member would never catch up on a busy cluster.
+        let has_successor = self.raft.leader().is_some_and(|leader| leader != self.member)
+            && self.backup_reports.stored_in == self.raft.term();
+        !has_successor && !session.has_stored(self.machine.applied().index)
     }
 }

@@ -38,7 +38,8 @@ enum Stage {
     Confirming(u64, Box<Takeover>),
     Comparing((ReadId, DiskRead, Index), Box<Takeover>),
     Writing(Box<Uploads>),
-    /// The final upload was in plaintext, and has ended because a successor has encrypted the backup.
+    /// The final upload was in plaintext, and has ended because a successor encrypts the backup. The shutdown
+    /// waits for that successor's first round of uploads instead.
     Superseded,
 }
 
@@ -136,13 +137,15 @@ impl Session {
         self.log().map(|log| log.tip.index).or_else(|| self.uploads()?.full.ordered())
     }
 
-    /// Whether a shutdown has no upload left to wait for.
-    pub(super) fn is_finished(&self, applied: Index) -> bool {
-        matches!(self.stage, Stage::Superseded)
-            || self.uploads().is_some_and(|uploads| match &uploads.log {
-                Some(log) => log.has_stored(applied),
-                None => uploads.full.ordered().is_none(),
-            })
+    /// Whether all commands up to this entry are in the backup.
+    pub(super) fn has_stored(&self, index: Index) -> bool {
+        self.log().is_some_and(|log| log.has_stored(index))
+    }
+
+    /// Whether there is no series to continue, and no full backup is under way that would begin one. A member
+    /// that is stopping starts none.
+    pub(super) fn lacks_series(&self) -> bool {
+        self.uploads().is_some_and(|it| it.log.is_none() && it.full.ordered().is_none())
     }
 
     pub(super) fn advance(&mut self, clock: &ClockWatch, context: &mut Context<'_>) {
