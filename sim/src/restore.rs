@@ -11,7 +11,7 @@ use quorra_core::replica::Bootstrap;
 use quorra_core::store::State;
 use quorra_core::store::bolt::{Bolt, Damage};
 use quorra_core::store::export::CHECKSUM_BYTES;
-use quorra_core::store::import::{import, import_v2, particulars};
+use quorra_core::store::import::{import, import_v2, read_metadata};
 use quorra_core::store::membership::Membership;
 use quorra_core::time::Now;
 use sha2::{Digest, Sha256};
@@ -56,7 +56,7 @@ pub(crate) fn onto(
     let membership = Membership { cluster: bootstrap.cluster, members, removed: [].into() };
     let refused = |damage: Damage| Violation(format!("a snapshot is refused: {damage:?}"));
     let bolt = Bolt::open(&file).map_err(refused)?;
-    let index = Index(particulars(&bolt).map_err(refused)?.applied_index);
+    let index = Index(read_metadata(&bolt).map_err(refused)?.applied_index);
     let v2 = import_v2(&bolt).map_err(refused)?.unwrap_or_default();
     let (mut state, _) = import(&bolt, membership, v2, -1, SLICE_KEYS).map_err(refused)?;
     state.check();

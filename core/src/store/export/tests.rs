@@ -7,7 +7,7 @@ use crate::raft::{Index, Term};
 use crate::store::bolt::{Bolt, Damage};
 use crate::store::checkpoint::tests::{answers, any_body, apply, load, settle, write};
 use crate::store::command::Body;
-use crate::store::import::{import, import_v2, particulars, survey};
+use crate::store::import::{import, import_v2, read_metadata, survey};
 use crate::store::membership::Membership;
 use crate::store::v2;
 
@@ -60,7 +60,7 @@ fn an_empty_store_has_all_buckets() {
     assert_eq!(names, BUCKETS);
     let found = survey(&bolt).expect("it is");
     assert_eq!((found.keys, found.revision, found.bytes), (0, 0, file.len() as u64));
-    assert_eq!(particulars(&bolt).expect("it is").applied_index, 9);
+    assert_eq!(read_metadata(&bolt).expect("it is").applied_index, 9);
 }
 
 /// A running export holds back a compaction, and the next export has to wait for both.

@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::record::read_revision;
-use super::{Message, each, particulars};
+use super::{Message, each, read_metadata};
 use crate::limits::IMPORT_STEP_BYTES;
 use crate::store::bolt::{Bolt, Damage, File, Items};
 use crate::store::live_import::{Step, Users};
@@ -55,7 +55,7 @@ impl<'a, F: File> Feed<'a, F> {
     /// # Errors
     /// If the file is damaged or cannot be read.
     pub fn new(bolt: &'a Bolt<'a, F>) -> Result<Self, F::Error> {
-        let compact_revision = particulars(bolt)?.compact_revision;
+        let compact_revision = read_metadata(bolt)?.compact_revision;
         let (mut alive, mut last) = (BTreeMap::<Box<[u8]>, (i64, i64)>::new(), Vec::new());
         let (mut revision, mut free_sub) = (compact_revision.max(1), 0);
         each(keys(bolt)?, |place, value| {

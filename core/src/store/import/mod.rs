@@ -60,9 +60,13 @@ impl Release {
     }
 }
 
+// The names that version 0.4.0 has published.
+#[doc(hidden)]
+pub use self::{Metadata as Particulars, read_metadata as particulars};
+
 /// The metadata of an etcd database file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Particulars {
+pub struct Metadata {
     /// The index of the last applied entry (etcd's `consistent_index`).
     pub applied_index: u64,
     /// The members, as etcd describes them in JSON. Up to 3.5 they may be those of an older cluster.
@@ -81,8 +85,8 @@ pub struct Particulars {
 ///
 /// # Errors
 /// When the file is damaged, or cannot be read.
-pub fn particulars<F: File>(bolt: &Bolt<'_, F>) -> Result<Particulars, F::Error> {
-    let mut found = Particulars { compact_revision: -1, ..Particulars::default() };
+pub fn read_metadata<F: File>(bolt: &Bolt<'_, F>) -> Result<Metadata, F::Error> {
+    let mut found = Metadata { compact_revision: -1, ..Metadata::default() };
     for (name, items) in bolt.buckets()? {
         each(items, |key, value| {
             match (&name[..], &key[..]) {
@@ -115,7 +119,7 @@ pub fn particulars<F: File>(bolt: &Bolt<'_, F>) -> Result<Particulars, F::Error>
 /// # Errors
 /// If the file is damaged or cannot be read.
 pub fn current_revision<F: File>(bolt: &Bolt<'_, F>) -> Result<i64, F::Error> {
-    Ok(survey(bolt)?.revision.max(particulars(bolt)?.compact_revision).max(1))
+    Ok(survey(bolt)?.revision.max(read_metadata(bolt)?.compact_revision).max(1))
 }
 
 /// Takes one of Quorra's own buckets, unless an etcd has run on the file since Quorra wrote it.
@@ -188,7 +192,7 @@ pub fn import<F: File>(
     compact_revision: i64,
     slice_keys: usize,
 ) -> Result<(State, u64), F::Error> {
-    let compact_revision = compact_revision.max(particulars(bolt)?.compact_revision);
+    let compact_revision = compact_revision.max(read_metadata(bolt)?.compact_revision);
     let mut buckets: BTreeMap<Bytes, Items<'_, F>> = bolt.buckets()?.into_iter().collect();
     let damage = |rule| Damage { rule, offset: 0 };
     let mut store = v3::Import::new(compact_revision).map_err(damage)?;

@@ -14,7 +14,7 @@ use quorra_core::replica::Bootstrap;
 use quorra_core::store::State;
 use quorra_core::store::bolt::Bolt;
 use quorra_core::store::import::{
-    Message, Particulars, Release, Replay, import, import_v2, particulars,
+    Message, Metadata, Release, Replay, import, import_v2, read_metadata,
 };
 use quorra_core::store::membership::Membership;
 
@@ -54,13 +54,13 @@ pub(super) fn read(snap: &Path, wal: &Path, alone: bool) -> Result<Imported, Str
         }
         Err(TryLockError::Error(error)) => return Err(at(&path, error)),
     }
-    let known = Bolt::open(&locked).and_then(|bolt| particulars(&bolt));
+    let known = Bolt::open(&locked).and_then(|bolt| read_metadata(&bolt));
     let applied_index = known.map_err(|error| at(&path, error))?.applied_index;
     let log = Log::read(wal, applied_index)?;
     let path = snap::received_database(snap, &log, applied_index)?.unwrap_or(path);
     let database = Snapshot::open(&path).map_err(|error| at(&path, error))?;
     let bolt = Bolt::open(&database).map_err(|error| at(&path, error))?;
-    let known = particulars(&bolt).map_err(|error| at(&path, error))?;
+    let known = read_metadata(&bolt).map_err(|error| at(&path, error))?;
     let release = log.cluster_version().or(known.cluster_version).unwrap_or_default();
 
     let Recovered { mut members, mut v2, end } = recover_cluster(snap, wal, &log, &known, release)?;
@@ -123,7 +123,7 @@ fn recover_cluster(
     snap: &Path,
     wal: &Path,
     log: &Log,
-    database: &Particulars,
+    database: &Metadata,
     release: Release,
 ) -> Result<Recovered, String> {
     // Since 3.6, etcd has no v2 API and the database's member list is authoritative, so no `.snap` file is

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorra_core::identity::MemberId;
-use quorra_core::store::import::{Message, Particulars, Release};
+use quorra_core::store::import::{Message, Metadata, Release};
 use quorra_core::store::membership::Member;
 use serde::Deserialize;
 
@@ -67,7 +67,7 @@ pub(super) struct Members {
 
 impl Members {
     /// The membership in the database.
-    pub(super) fn of_database(database: &Particulars) -> Result<Self, String> {
+    pub(super) fn of_database(database: &Metadata) -> Result<Self, String> {
         let mut members = Self::default();
         for text in &database.members {
             let described = Described::read(text)?;
