@@ -63,7 +63,7 @@ impl Preset {
             && combines
             && chance.per_mille(400)
         {
-            operator.generated = Some(Generated::guest(&mut operator.fleet));
+            operator.generated = Some(Generated::secondary(&mut operator.fleet));
         }
         let fleet = preset.fleet();
         fleet.plant = options.plant;

@@ -122,7 +122,7 @@ pub(crate) struct Generated {
     generator: Generator,
     /// Set when running beside another workload. That workload's checks require that these clients neither
     /// make a cluster's first write nor compact.
-    is_guest: bool,
+    is_secondary: bool,
     /// Until this time, requests are sent even if the faults have ended.
     sends_until: u64,
     open: Vec<Call>,
@@ -140,12 +140,21 @@ impl Generated {
         let generator =
             Generator { aim, chance: fleet.chance.fork(), keys, large_values: 0, passwords };
         let http = HttpClients::default();
-        Self { http, generator, is_guest: false, sends_until: 0, open, calls: 0, requested, models }
+        Self {
+            http,
+            generator,
+            is_secondary: false,
+            sends_until: 0,
+            open,
+            calls: 0,
+            requested,
+            models,
+        }
     }
 
     /// Clients beside another workload. They send fewer requests, and never compact.
-    pub(crate) fn guest(fleet: &mut Fleet) -> Self {
-        Self { is_guest: true, ..Self::new(fleet) }
+    pub(crate) fn secondary(fleet: &mut Fleet) -> Self {
+        Self { is_secondary: true, ..Self::new(fleet) }
     }
 
     /// Sends requests until this time, even if the faults have ended.
@@ -169,7 +178,7 @@ impl Generated {
             self.judge(&call, fleet)?;
         }
         self.http.judge(fleet, |history| &self.models[&history].states)?;
-        let rate = if self.is_guest { 200 } else { 700 };
+        let rate = if self.is_secondary { 200 } else { 700 };
         let is_sending = fleet.troubled || fleet.now < self.sends_until;
         if is_sending && self.open.len() < OPEN_MAX && fleet.chance.per_mille(rate) {
             self.send(fleet);
@@ -181,11 +190,11 @@ impl Generated {
         let seat = fleet.chance.index(fleet.machines.len());
         let machine = &fleet.machines[seat];
         let Some((history, replica)) = machine.history.zip(machine.replica()) else { return };
-        if self.is_guest && replica.state().revision() <= 1 {
+        if self.is_secondary && replica.state().revision() <= 1 {
             return;
         }
         let states = &self.models.entry(history).or_default().states;
-        if !self.is_guest && self.http.has_room() && self.generator.chance.per_mille(250) {
+        if !self.is_secondary && self.http.has_room() && self.generator.chance.per_mille(250) {
             if let Some(op) = self.http.send(fleet, (seat, history), &mut self.generator, states) {
                 let request = Rc::new(Request::Op(op));
                 self.expect(request.command(0), &request);
@@ -198,7 +207,7 @@ impl Generated {
         let request = Rc::new(if lags && self.generator.chance.per_mille(500) {
             draw_read(&mut self.generator, store)
         } else {
-            draw(&mut self.generator, store, !self.is_guest)
+            draw(&mut self.generator, store, !self.is_secondary)
         });
         // A serializable read may show the state before the member's applied index, because that entry may be
         // applied only in part.

@@ -15,7 +15,7 @@ use quorra_net::proto::{HashKvResponse, StatusResponse};
 
 use super::errands::{self, Line};
 use super::listening::{Ear, Told};
-use super::{Guest, HISTORY, HostWorld, services};
+use super::{Actor, HISTORY, HostWorld, services};
 use crate::chance::Chance;
 use crate::check::{Rule, Verdict, Violation, refusals};
 use crate::describe::shortened;
@@ -68,29 +68,29 @@ impl Administrator {
 }
 
 impl HostWorld {
-    fn administrator(&mut self, guest: usize) -> &mut Administrator {
-        match &mut self.guests[guest] {
-            Guest::Administrator(administrator) => administrator,
-            _ => unreachable!("guests keep their kind"),
+    fn administrator(&mut self, actor: usize) -> &mut Administrator {
+        match &mut self.actors[actor] {
+            Actor::Administrator(administrator) => administrator,
+            _ => unreachable!("actors keep their kind"),
         }
     }
 
     /// Handles the administrator's timer: its pause is over, or its call has timed out.
-    pub(super) fn on_administrator(&mut self, guest: usize) -> Verdict {
-        if let Some(errand) = &self.administrator(guest).errand {
+    pub(super) fn on_administrator(&mut self, actor: usize) -> Verdict {
+        if let Some(errand) = &self.administrator(actor).errand {
             let (call, seat, wire, asked) =
                 (errand.call, errand.seat, errand.ear.wire, errand.asked);
             let silent_since = errand.ear.heard_at.max(asked);
             self.check_silence((call, seat, wire), silent_since)?;
-            self.drop_errand(guest);
+            self.drop_errand(actor);
         } else if self.fleet.troubled {
-            self.begin_errand(guest);
+            self.begin_errand(actor);
         }
-        self.listen(guest)
+        self.listen(actor)
     }
 
-    fn begin_errand(&mut self, guest: usize) {
-        let raises = self.administrator(guest).raises;
+    fn begin_errand(&mut self, actor: usize) {
+        let raises = self.administrator(actor).raises;
         let is_possible = |(condition, _): &(&str, &str)| match *condition {
             "NOSPACE" => raises == Some(Kind::NoSpace),
             "CORRUPT" => raises == Some(Kind::Corrupt),
@@ -101,7 +101,7 @@ impl HostWorld {
         let (condition, script) =
             self.fleet.chance.pick(&Vec::from_iter(errands::all().filter(is_possible)));
         if condition == "finalizes" && !self.fleet.versions.request_finalization() {
-            return self.rest(guest, self.fleet.swarm.think_max * 4);
+            return self.rest(actor, self.fleet.swarm.think_max * 4);
         }
         let [seat, other] = [(); 2].map(|()| self.fleet.chance.index(self.fleet.machines.len()));
         let seat = self.fleet.leader().filter(|_| self.fleet.chance.per_mille(400)).unwrap_or(seat);
@@ -120,22 +120,22 @@ impl HostWorld {
             variables.iter().fold(script.to_owned(), |text, (name, it)| text.replace(name, it));
         let lines = script.lines().filter(|line| !line.contains("\"value\":\"\""));
         let lines = lines.map(|line| Line(line.into())).collect();
-        let wire = self.call_up(guest, seat, Listener::Client);
+        let wire = self.call_up(actor, seat, Listener::Client);
         let ear = Ear::over_http2(wire, Habits::draw(&mut self.fleet.chance));
         let errand =
             Errand { ear, seat, lines, call: 0, asked: 0, status: 0, response: Vec::new() };
-        self.administrator(guest).errand = Some(Box::new(errand));
-        self.ask_next(guest);
+        self.administrator(actor).errand = Some(Box::new(errand));
+        self.ask_next(actor);
     }
 
-    fn ask_next(&mut self, guest: usize) {
-        let Guest::Administrator(Administrator { errand: Some(errand), .. }) =
-            &mut self.guests[guest]
+    fn ask_next(&mut self, actor: usize) {
+        let Actor::Administrator(Administrator { errand: Some(errand), .. }) =
+            &mut self.actors[actor]
         else {
             return;
         };
         let Some(line) = errand.lines.front().filter(|_| self.fleet.troubled) else {
-            return self.drop_errand(guest);
+            return self.drop_errand(actor);
         };
         (errand.call, errand.asked) = (self.history.next_call(), self.fleet.now);
         if line.0.contains("ACTIVATE") {
@@ -149,18 +149,18 @@ impl HostWorld {
         self.fleet
             .trace
             .record(self.fleet.now, &Step::Asked { seat: errand.seat, call: errand.call, request });
-        self.wait(guest, self.fleet.now + PATIENCE);
+        self.wait(actor, self.fleet.now + PATIENCE);
     }
 
-    pub(super) fn drop_errand(&mut self, guest: usize) {
-        if let Some(errand) = self.administrator(guest).errand.take() {
+    pub(super) fn drop_errand(&mut self, actor: usize) {
+        if let Some(errand) = self.administrator(actor).errand.take() {
             self.disconnect(errand.ear.wire);
-            self.rest(guest, self.fleet.swarm.think_max * 4);
+            self.rest(actor, self.fleet.swarm.think_max * 4);
         }
     }
 
-    pub(super) fn on_administrator_told(&mut self, guest: usize, told: Told) -> Verdict {
-        let Some(errand) = &mut self.administrator(guest).errand else { return Ok(()) };
+    pub(super) fn on_administrator_told(&mut self, actor: usize, told: Told) -> Verdict {
+        let Some(errand) = &mut self.administrator(actor).errand else { return Ok(()) };
         let error = match told {
             Told::Head(status, _) => {
                 errand.status = status;
@@ -182,15 +182,15 @@ impl HostWorld {
                 (errand.status != 200).then(|| String::from_utf8_lossy(&errand.response).into())
             }
             Told::Over => {
-                self.drop_errand(guest);
+                self.drop_errand(actor);
                 return Ok(());
             }
         };
-        self.judge_errand(guest, error.as_deref())
+        self.judge_errand(actor, error.as_deref())
     }
 
-    fn judge_errand(&mut self, guest: usize, error: Option<&str>) -> Verdict {
-        let Some(errand) = &mut self.administrator(guest).errand else { return Ok(()) };
+    fn judge_errand(&mut self, actor: usize, error: Option<&str>) -> Verdict {
+        let Some(errand) = &mut self.administrator(actor).errand else { return Ok(()) };
         let Some(line) = errand.lines.pop_front() else { return Ok(()) };
         let response = Bytes::from(std::mem::take(&mut errand.response));
         let (call, seat, asked) = (errand.call, errand.seat, errand.asked);
@@ -198,7 +198,7 @@ impl HostWorld {
             .trace
             .record(self.fleet.now, &Step::Told { call, outcome: &error.unwrap_or("OK") });
         if !line.expects(error.map_or(Ok(&response), Err)) {
-            self.drop_errand(guest);
+            self.drop_errand(actor);
             if let Some(text) = error.filter(|it| services::is_unavailable(it)) {
                 return disturbances::explain(
                     &mut self.fleet,
@@ -224,13 +224,13 @@ impl HostWorld {
             })?;
         } else if error.is_none() && line.0.starts_with("Maintenance/HashKV") {
             let HashKvResponse { hash, compact_revision, hash_revision, .. } = decode(response)?;
-            let hashes = &mut self.administrator(guest).hashes;
+            let hashes = &mut self.administrator(actor).hashes;
             let first = *hashes.entry((hash_revision, compact_revision)).or_insert(hash);
             Rule::SameState.require(first == hash, || {
                 format!("call {call} gets the hash {hash} of revision {hash_revision}, and an earlier call got {first}")
             })?;
         }
-        self.ask_next(guest);
+        self.ask_next(actor);
         Ok(())
     }
 

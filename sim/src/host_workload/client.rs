@@ -1,7 +1,7 @@
 //! Workload clients: each sends requests over a connection to one member, and records the outcomes in
 //! the history.
 //!
-//! The history is the list of all operations, for the checkers. A guest is a simulated client of any kind. A
+//! The history is the list of all operations, for the checkers. An actor is a simulated client of any kind. A
 //! seat is a machine's index.
 
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use quorra_core::store::v2::ErrorKind;
 use quorra_net::host::Listener;
 
 use super::liveness::FAST_SILENCE;
-use super::{Guest, HostWorld, leases, v2, v3 as words};
+use super::{Actor, HostWorld, leases, v2, v3 as words};
 use crate::callers;
 use crate::chance::{Chance, nanos};
 use crate::check::refusals::{self, Failed};
@@ -129,72 +129,72 @@ impl Client {
 }
 
 impl HostWorld {
-    /// Sets the guest's timer to a random delay of at most `most`.
-    pub(super) fn rest(&mut self, guest: usize, most: Duration) {
+    /// Sets the actor's timer to a random delay of at most `most`.
+    pub(super) fn rest(&mut self, actor: usize, most: Duration) {
         let wait = self.fleet.chance.between(1, nanos(most).max(1));
-        self.wait(guest, self.fleet.now + wait);
+        self.wait(actor, self.fleet.now + wait);
     }
 
-    /// Sets the guest's timer, and invalidates its previous one.
-    pub(super) fn wait(&mut self, guest: usize, until: u64) {
-        self.epochs[guest] += 1;
-        self.fleet.set_timer(until, guest, self.epochs[guest]);
+    /// Sets the actor's timer, and invalidates its previous one.
+    pub(super) fn wait(&mut self, actor: usize, until: u64) {
+        self.epochs[actor] += 1;
+        self.fleet.set_timer(until, actor, self.epochs[actor]);
     }
 
-    /// Handles the expiry of a guest's timer.
-    pub(super) fn on_guest(&mut self, guest: usize) -> Verdict {
-        match &self.guests[guest] {
-            Guest::Client(_) => self.on_client(guest),
-            Guest::Watcher(_) => self.on_watcher(guest),
-            Guest::V3Watcher(_) => self.on_v3_watcher(guest),
-            Guest::Tenant(_) => self.on_tenant(guest),
-            Guest::Administrator(_) => self.on_administrator(guest),
-            Guest::Hostile(_) => {
-                self.on_hostile(guest);
+    /// Handles the expiry of an actor's timer.
+    pub(super) fn on_actor(&mut self, actor: usize) -> Verdict {
+        match &self.actors[actor] {
+            Actor::Client(_) => self.on_client(actor),
+            Actor::Watcher(_) => self.on_watcher(actor),
+            Actor::V3Watcher(_) => self.on_v3_watcher(actor),
+            Actor::Tenant(_) => self.on_tenant(actor),
+            Actor::Administrator(_) => self.on_administrator(actor),
+            Actor::Hostile(_) => {
+                self.on_hostile(actor);
                 Ok(())
             }
-            Guest::Operator(_) => {
-                self.on_operator(guest);
+            Actor::Operator(_) => {
+                self.on_operator(actor);
                 Ok(())
             }
         }
     }
 
-    /// Handles a guest's connection becoming established, readable, writable or broken.
-    pub(super) fn on_guest_wire(&mut self, guest: usize, wire: WireId) -> Verdict {
-        match &self.guests[guest] {
-            Guest::Client(client) => {
+    /// Handles an actor's connection becoming established, readable, writable or broken.
+    pub(super) fn on_actor_wire(&mut self, actor: usize, wire: WireId) -> Verdict {
+        match &self.actors[actor] {
+            Actor::Client(client) => {
                 if client.line.as_ref().is_some_and(|line| line.wire == wire) {
-                    self.converse(guest)?;
+                    self.converse(actor)?;
                 }
                 Ok(())
             }
-            Guest::Watcher(_) | Guest::V3Watcher(_) | Guest::Administrator(_) => self.listen(guest),
-            Guest::Tenant(_) => self.on_tenant_wire(guest),
-            Guest::Hostile(_) => {
-                self.on_hostile_wire(guest, wire);
+            Actor::Watcher(_) | Actor::V3Watcher(_) | Actor::Administrator(_) => self.listen(actor),
+            Actor::Tenant(_) => self.on_tenant_wire(actor),
+            Actor::Hostile(_) => {
+                self.on_hostile_wire(actor, wire);
                 Ok(())
             }
-            Guest::Operator(_) => {
-                self.on_operator_wire(guest, wire);
+            Actor::Operator(_) => {
+                self.on_operator_wire(actor, wire);
                 Ok(())
             }
         }
     }
 
     /// Begins a connection to a member.
-    pub(super) fn call_up(&mut self, guest: usize, seat: usize, listener: Listener) -> WireId {
-        let place = self.fleet.machines.len() + guest;
-        let owner = Owner::Client(guest);
+    pub(super) fn call_up(&mut self, actor: usize, seat: usize, listener: Listener) -> WireId {
+        let place = self.fleet.machines.len() + actor;
+        let owner = Owner::Client(actor);
         let wire = self.fleet.wires.dial((place, owner), (seat, Owner::Member(seat, 0)), listener);
-        self.fleet.trace.record(self.fleet.now, &Traffic::Calls { client: guest, seat, wire });
+        self.fleet.trace.record(self.fleet.now, &Traffic::Calls { client: actor, seat, wire });
         wire
     }
 
-    fn client(&mut self, guest: usize) -> &mut Client {
-        match &mut self.guests[guest] {
-            Guest::Client(client) => client,
-            _ => unreachable!("guests keep their kind"),
+    fn client(&mut self, actor: usize) -> &mut Client {
+        match &mut self.actors[actor] {
+            Actor::Client(client) => client,
+            _ => unreachable!("actors keep their kind"),
         }
     }
 
@@ -208,28 +208,28 @@ impl HostWorld {
         Some((leader, step))
     }
 
-    fn on_client(&mut self, guest: usize) -> Verdict {
+    fn on_client(&mut self, actor: usize) -> Verdict {
         let now = self.fleet.now;
-        self.check_line(guest)?;
-        let frees_space = self.client(guest).frees_space;
+        self.check_line(actor)?;
+        let frees_space = self.client(actor).frees_space;
         // While faults are injected, space is freed slowly, so that stores stay full for a while.
-        if frees_space && self.open_calls(guest) == 0 {
-            self.leave(guest);
+        if frees_space && self.open_calls(actor) == 0 {
+            self.leave(actor);
             if self.next_remedy().is_none()
                 || self.fleet.troubled && self.fleet.chance.per_mille(700)
             {
-                self.rest(guest, Duration::from_millis(300));
+                self.rest(actor, Duration::from_millis(300));
                 return Ok(());
             }
-            self.open_line(guest);
+            self.open_line(actor);
         }
-        let client = self.client(guest);
+        let client = self.client(actor);
         if client.line.is_none() {
-            if !self.fleet.troubled && self.client(guest).probes.is_none() {
+            if !self.fleet.troubled && self.client(actor).probes.is_none() {
                 return Ok(());
             }
-            self.open_line(guest);
-            self.rest(guest, Duration::from_secs(3));
+            self.open_line(actor);
+            self.rest(actor, Duration::from_secs(3));
             return Ok(());
         }
         let late: Vec<Token> = client
@@ -240,60 +240,60 @@ impl HostWorld {
             .map(|(token, _)| *token)
             .collect();
         for token in late {
-            self.give_up(guest, token);
+            self.give_up(actor, token);
         }
-        self.ask_more(guest);
-        self.converse(guest)?;
-        if self.client(guest).line.is_some()
+        self.ask_more(actor);
+        self.converse(actor)?;
+        if self.client(actor).line.is_some()
             && self.fleet.troubled
             && self.fleet.chance.per_mille(15)
         {
-            self.leave(guest);
+            self.leave(actor);
         }
-        self.plan(guest);
+        self.plan(actor);
         Ok(())
     }
 
     /// Handles a connection that has been silent for too long during a call. That breaks a rule if the member
     /// still has it open. Otherwise the client disconnects.
-    fn check_line(&mut self, guest: usize) -> Verdict {
-        let Some((operation, seat, wire, since)) = self.patient_call(guest) else { return Ok(()) };
+    fn check_line(&mut self, actor: usize) -> Verdict {
+        let Some((operation, seat, wire, since)) = self.patient_call(actor) else { return Ok(()) };
         self.check_silence((self.history.operations()[operation].call, seat, wire), since)?;
         if self.fleet.now >= self.silence_ends(since) {
-            self.leave(guest);
+            self.leave(actor);
         }
         Ok(())
     }
 
     /// The oldest call without a deadline: its operation, seat, connection, and time of last activity.
-    fn patient_call(&mut self, guest: usize) -> Option<(usize, usize, WireId, u64)> {
-        let line = self.client(guest).line.as_ref()?;
+    fn patient_call(&mut self, actor: usize) -> Option<(usize, usize, WireId, u64)> {
+        let line = self.client(actor).line.as_ref()?;
         let open = line.calls.values().find(|open| open.until.is_none())?;
         Some((open.operation, line.seat, line.wire, line.active_at))
     }
 
     /// Schedules the client's next timer.
-    fn plan(&mut self, guest: usize) {
+    fn plan(&mut self, actor: usize) {
         let think =
             self.fleet.now + self.fleet.chance.between(1, nanos(self.fleet.swarm.think_max));
         let look = self.fleet.now + FAST_SILENCE / 4;
-        let client = self.client(guest);
+        let client = self.client(actor);
         let full = client.line.as_ref().filter(|line| line.calls.len() >= client.depth);
         let due =
             full.and_then(|line| line.calls.values().map(|it| it.until.unwrap_or(look)).min());
-        self.wait(guest, due.unwrap_or(think).max(self.fleet.now + 1));
+        self.wait(actor, due.unwrap_or(think).max(self.fleet.now + 1));
     }
 
-    fn open_line(&mut self, guest: usize) {
-        let seat = if self.client(guest).frees_space {
+    fn open_line(&mut self, actor: usize) {
+        let seat = if self.client(actor).frees_space {
             self.fleet.leader()
         } else {
-            self.client(guest).probes
+            self.client(actor).probes
         };
         let seat = seat.unwrap_or_else(|| self.fleet.chance.index(self.fleet.machines.len()));
-        let wire = self.call_up(guest, seat, Listener::Client);
+        let wire = self.call_up(actor, seat, Listener::Client);
         let (habits, active_at) = (Habits::draw(&mut self.fleet.chance), self.fleet.now);
-        let client = self.client(guest);
+        let client = self.client(actor);
         let talk = match client.dialect {
             Dialect::V3 => Talk::http2(habits),
             _ => Talk::Http1(http1::Talk::default()),
@@ -303,14 +303,14 @@ impl HostWorld {
     }
 
     /// Sends requests until the client has `depth` calls in flight.
-    fn ask_more(&mut self, guest: usize) {
+    fn ask_more(&mut self, actor: usize) {
         loop {
-            let probes = self.client(guest).probes.is_some();
-            let frees_space = self.client(guest).frees_space;
+            let probes = self.client(actor).probes.is_some();
+            let frees_space = self.client(actor).frees_space;
             if !self.fleet.troubled && !probes && !frees_space {
                 return;
             }
-            let client = self.client(guest);
+            let client = self.client(actor);
             if probes && client.served > 0 {
                 return;
             }
@@ -349,7 +349,7 @@ impl HostWorld {
                 fields: Vec::new(),
                 body: BytesMut::new(),
             };
-            if let Some(line) = &mut self.client(guest).line {
+            if let Some(line) = &mut self.client(actor).line {
                 if line.calls.is_empty() {
                     line.active_at = now;
                 }
@@ -386,8 +386,8 @@ impl HostWorld {
     }
 
     /// Writes pending output, and handles all available input.
-    fn converse(&mut self, guest: usize) -> Verdict {
-        while let Guest::Client(Client { line: Some(line), .. }) = &mut self.guests[guest] {
+    fn converse(&mut self, actor: usize) -> Verdict {
+        while let Actor::Client(Client { line: Some(line), .. }) = &mut self.actors[actor] {
             let unsent = line.talk.output().len();
             let exchanged = line.talk.exchange(
                 line.wire,
@@ -400,21 +400,21 @@ impl HostWorld {
             match exchanged {
                 Exchanged::Heard(parts) => {
                     for heard in parts {
-                        self.on_heard(guest, heard)?;
+                        self.on_heard(actor, heard)?;
                     }
                 }
                 Exchanged::Nothing => return Ok(()),
                 Exchanged::Over => {
-                    self.check_dropped(guest, None)?;
-                    self.hang_up(guest);
+                    self.check_dropped(actor, None)?;
+                    self.hang_up(actor);
                 }
             }
         }
         Ok(())
     }
 
-    fn on_heard(&mut self, guest: usize, heard: Heard) -> Verdict {
-        let Some(line) = &mut self.client(guest).line else { return Ok(()) };
+    fn on_heard(&mut self, actor: usize, heard: Heard) -> Verdict {
+        let Some(line) = &mut self.client(actor).line else { return Ok(()) };
         match heard {
             Heard::Head(token, status, fields) => {
                 if let Some(open) = line.calls.get_mut(&token) {
@@ -426,18 +426,18 @@ impl HostWorld {
                     open.body.extend_from_slice(&bytes);
                 }
             }
-            Heard::End(token, trailers) => return self.on_answer(guest, token, &trailers),
+            Heard::End(token, trailers) => return self.on_answer(actor, token, &trailers),
             Heard::Cancelled(token) => {
-                self.check_dropped(guest, Some(token))?;
-                self.give_up(guest, token);
+                self.check_dropped(actor, Some(token))?;
+                self.give_up(actor, token);
             }
             Heard::Last => line.last = true,
         }
         Ok(())
     }
 
-    fn on_answer(&mut self, guest: usize, token: Token, trailers: &Fields) -> Verdict {
-        let client = self.client(guest);
+    fn on_answer(&mut self, actor: usize, token: Token, trailers: &Fields) -> Verdict {
+        let client = self.client(actor);
         let dialect = client.dialect;
         let Some(line) = &mut client.line else { return Ok(()) };
         let Some(open) = line.calls.remove(&token) else { return Ok(()) };
@@ -458,13 +458,13 @@ impl HostWorld {
         let (operation, call) = (open.operation, self.history.operations()[open.operation].call);
         self.fleet.trace.record(self.fleet.now, &Step::Told { call, outcome: &outcome });
         self.keeps_up((call, seat), open.told, &outcome)?;
-        self.client(guest).served += usize::from(Self::serves(&outcome));
+        self.client(actor).served += usize::from(Self::serves(&outcome));
         self.history.end(operation, self.fleet.now, outcome);
         if let Some(failed) = Failed::of(&self.history.operations()[operation]) {
             failed.check(&mut self.fleet)?;
         }
-        if self.epochs[guest] > 0 {
-            self.plan(guest);
+        if self.epochs[actor] > 0 {
+            self.plan(actor);
         }
         Ok(())
     }
@@ -506,8 +506,8 @@ impl HostWorld {
 
     /// Checks a stream reset or a closed connection: if it drops an open call, a recorded disturbance
     /// must explain that.
-    fn check_dropped(&mut self, guest: usize, token: Option<Token>) -> Verdict {
-        let Guest::Client(Client { line: Some(line), .. }) = &self.guests[guest] else {
+    fn check_dropped(&mut self, actor: usize, token: Option<Token>) -> Verdict {
+        let Actor::Client(Client { line: Some(line), .. }) = &self.actors[actor] else {
             return Ok(());
         };
         let dropped = line.calls.iter().find(|(own, _)| token.is_none_or(|token| token == **own));
@@ -519,14 +519,14 @@ impl HostWorld {
     }
 
     /// Abandons a call. If the protocol cannot cancel it, the client disconnects.
-    fn give_up(&mut self, guest: usize, token: Token) {
-        let Some(line) = &mut self.client(guest).line else { return };
+    fn give_up(&mut self, actor: usize, token: Token) {
+        let Some(line) = &mut self.client(actor).line else { return };
         if line.talk.cancel(token) {
             if let Some(open) = line.calls.remove(&token) {
                 self.lose(open.operation);
             }
         } else if line.calls.contains_key(&token) {
-            self.leave(guest);
+            self.leave(actor);
         }
     }
 
@@ -537,35 +537,35 @@ impl HostWorld {
     }
 
     /// Disconnects the client, and records its open calls as lost.
-    pub(super) fn leave(&mut self, guest: usize) {
-        let Some(wire) = self.client(guest).line.as_ref().map(|line| line.wire) else { return };
+    pub(super) fn leave(&mut self, actor: usize) {
+        let Some(wire) = self.client(actor).line.as_ref().map(|line| line.wire) else { return };
         let how = self.disconnect(wire);
-        self.forget_line(guest, how);
+        self.forget_line(actor, how);
     }
 
     /// Cleans up after a connection that the member or the network has ended.
-    fn hang_up(&mut self, guest: usize) {
-        if let Some(wire) = self.client(guest).line.as_ref().map(|line| line.wire) {
+    fn hang_up(&mut self, actor: usize) {
+        if let Some(wire) = self.client(actor).line.as_ref().map(|line| line.wire) {
             self.fleet.wires.close(wire, 0);
-            self.forget_line(guest, "ended");
+            self.forget_line(actor, "ended");
         }
     }
 
-    fn forget_line(&mut self, guest: usize, how: &'static str) {
-        let Some(line) = self.client(guest).line.take() else { return };
-        self.fleet.trace.record(self.fleet.now, &Traffic::Leaves { client: guest, how });
+    fn forget_line(&mut self, actor: usize, how: &'static str) {
+        let Some(line) = self.client(actor).line.take() else { return };
+        self.fleet.trace.record(self.fleet.now, &Traffic::Leaves { client: actor, how });
         for open in line.calls.into_values() {
             self.lose(open.operation);
         }
-        self.rest(guest, self.fleet.swarm.think_max);
+        self.rest(actor, self.fleet.swarm.think_max);
     }
 
-    /// The number of calls that the guest has in flight.
-    pub(super) fn open_calls(&self, guest: usize) -> usize {
-        match &self.guests[guest] {
-            Guest::Client(client) => client.line.as_ref().map_or(0, |line| line.calls.len()),
-            Guest::Tenant(tenant) => tenant.is_waiting().into(),
-            Guest::Administrator(administrator) => administrator.is_waiting().into(),
+    /// The number of calls that the actor has in flight.
+    pub(super) fn open_calls(&self, actor: usize) -> usize {
+        match &self.actors[actor] {
+            Actor::Client(client) => client.line.as_ref().map_or(0, |line| line.calls.len()),
+            Actor::Tenant(tenant) => tenant.is_waiting().into(),
+            Actor::Administrator(administrator) => administrator.is_waiting().into(),
             _ => 0,
         }
     }

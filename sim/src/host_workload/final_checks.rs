@@ -1,6 +1,6 @@
 //! The end of a run: heals all faults, requires progress, cuts the power, and checks all responses.
 //!
-//! A guest is a simulated client of any kind. A seat is a machine's index. The cluster has "settled" when all
+//! An actor is a simulated client of any kind. A seat is a machine's index. The cluster has "settled" when all
 //! members follow one leader, have caught up, and have no work left.
 
 use std::time::Duration;
@@ -13,7 +13,7 @@ use quorra_core::store::v2::ErrorKind;
 
 use super::client::{Client, Dialect};
 use super::operator::Operator;
-use super::{Guest, HISTORY, HostWorld, watcher};
+use super::{Actor, HISTORY, HostWorld, watcher};
 use crate::chance::nanos;
 use crate::check::lifetimes::overdue;
 use crate::check::memory::{self, Healed};
@@ -83,7 +83,7 @@ impl HostWorld {
         self.settle("everyone is healed").under(Rule::Recovers)?;
         self.write_to_slow_disks()?;
         self.settle_watches()?;
-        self.send_guests_home().under(Rule::Bounded)?;
+        self.disconnect_actors().under(Rule::Bounded)?;
         self.await_backup()?;
         self.stay_idle()?;
         processes::check_states(&mut self.fleet)?;
@@ -143,14 +143,14 @@ impl HostWorld {
 
     fn write_to_slow_disks(&mut self) -> Verdict {
         let Some(scene) = slow_disks::Scene::begin(&mut self.fleet) else { return Ok(()) };
-        let guest = self.guests.len();
-        self.guests.push(Guest::Client(Client::probing(scene.writer, Dialect::V2)));
+        let actor = self.actors.len();
+        self.actors.push(Actor::Client(Client::probing(scene.writer, Dialect::V2)));
         self.epochs.push(0);
-        self.rest(guest, Duration::from_millis(1));
+        self.rest(actor, Duration::from_millis(1));
         self.react()?;
         self.run_until(|world| scene.is_over(&world.fleet, world.fleet.now))?;
         scene.end(&mut self.fleet)?;
-        self.dismiss(guest);
+        self.dismiss(actor);
         self.settle("the disks are fast again").under(Rule::Recovers)
     }
 
@@ -264,10 +264,10 @@ impl HostWorld {
             disks::empty(&mut self.fleet, seat);
             self.fleet.machines[seat].standing = Standing::Wiped;
             self.fleet.machines.iter_mut().for_each(|member| member.held_down = false);
-            if !self.guests.iter().any(|guest| matches!(guest, Guest::Operator(_))) {
-                self.guests.push(Guest::Operator(Operator::default()));
+            if !self.actors.iter().any(|actor| matches!(actor, Actor::Operator(_))) {
+                self.actors.push(Actor::Operator(Operator::default()));
                 self.epochs.push(0);
-                self.on_operator(self.guests.len() - 1);
+                self.on_operator(self.actors.len() - 1);
             }
             return self.settle(phase);
         }
@@ -276,13 +276,13 @@ impl HostWorld {
         })?;
         let mut serving = self.voting_seats();
         serving.retain(|seat| self.fleet.machines[*seat].process.is_some());
-        let before = self.guests.len();
+        let before = self.actors.len();
         let v3 = (!self.has_v3_users()).then_some(Dialect::V3);
         for seat in serving {
             for dialect in [Dialect::V2].into_iter().chain(v3) {
-                self.guests.push(Guest::Client(Client::probing(seat, dialect)));
+                self.actors.push(Actor::Client(Client::probing(seat, dialect)));
                 self.epochs.push(0);
-                self.rest(self.guests.len() - 1, Duration::from_millis(1));
+                self.rest(self.actors.len() - 1, Duration::from_millis(1));
             }
         }
         self.run_until(|world| {
@@ -301,8 +301,8 @@ impl HostWorld {
     /// Finds a client that tests whether a member serves writes (a "probing" client), and whose write has not
     /// been acknowledged yet.
     fn unserved(&self, before: usize) -> Option<(usize, Dialect)> {
-        self.guests[before..].iter().find_map(|guest| match guest {
-            Guest::Client(client) if client.served == 0 => {
+        self.actors[before..].iter().find_map(|actor| match actor {
+            Actor::Client(client) if client.served == 0 => {
                 let seat = client.probes.unwrap_or(0);
                 let stays = self.fleet.machines[seat].standing == Standing::Member;
                 stays.then_some((seat, client.dialect))
@@ -311,11 +311,11 @@ impl HostWorld {
         })
     }
 
-    /// Disconnects and stops the probing clients, which are the guests from index `before` on.
+    /// Disconnects and stops the probing clients, which are the actors from index `before` on.
     fn dismiss(&mut self, before: usize) {
-        for guest in before..self.guests.len() {
-            self.leave(guest);
-            if let Guest::Client(client) = &mut self.guests[guest] {
+        for actor in before..self.actors.len() {
+            self.leave(actor);
+            if let Actor::Client(client) = &mut self.actors[actor] {
                 client.probes = None;
             }
         }
@@ -368,18 +368,18 @@ impl HostWorld {
         members.any(|member| member.process.as_ref().is_some_and(|process| process.serves(wire)))
     }
 
-    /// Disconnects all guests, and requires members to release their connections, requests and
+    /// Disconnects all actors, and requires members to release their connections, requests and
     /// watchers.
-    fn send_guests_home(&mut self) -> Verdict {
-        for guest in 0..self.guests.len() {
-            match &self.guests[guest] {
-                Guest::Client(_) => self.leave(guest),
-                Guest::Watcher(_) => self.end_watch(guest, true),
-                Guest::V3Watcher(_) => self.end_v3_watches(guest, true),
-                Guest::Tenant(_) => self.drop_tenant(guest),
-                Guest::Administrator(_) => self.drop_errand(guest),
-                Guest::Hostile(_) => self.drop_hostile(guest),
-                Guest::Operator(_) => self.send_operator_home(guest),
+    fn disconnect_actors(&mut self) -> Verdict {
+        for actor in 0..self.actors.len() {
+            match &self.actors[actor] {
+                Actor::Client(_) => self.leave(actor),
+                Actor::Watcher(_) => self.end_watch(actor, true),
+                Actor::V3Watcher(_) => self.end_v3_watches(actor, true),
+                Actor::Tenant(_) => self.drop_tenant(actor),
+                Actor::Administrator(_) => self.drop_errand(actor),
+                Actor::Hostile(_) => self.drop_hostile(actor),
+                Actor::Operator(_) => self.send_operator_home(actor),
             }
         }
         for _ in 0..5 {
@@ -389,11 +389,11 @@ impl HostWorld {
             self.run_until(|world| world.fleet.now >= deadline || world.left_behind().is_none())?;
         }
         require(self.left_behind().is_none(), || {
-            format!("guests left something behind: {:?}", self.left_behind())
+            format!("actors left something behind: {:?}", self.left_behind())
         })
     }
 
-    /// A member that still keeps a guest's connection, or requests and watchers.
+    /// A member that still keeps an actor's connection, or requests and watchers.
     fn left_behind(&self) -> Option<(usize, Option<WireId>, usize)> {
         self.fleet.running().into_iter().find_map(|seat| {
             let process = self.fleet.machines[seat].process.as_ref()?;
@@ -412,7 +412,7 @@ impl HostWorld {
             return "nobody leads".into();
         };
         let lead = replica.status();
-        let open: usize = (0..self.guests.len()).map(|guest| self.open_calls(guest)).sum();
+        let open: usize = (0..self.actors.len()).map(|actor| self.open_calls(actor)).sum();
         if open > 0 {
             return format!("{open} calls are open");
         }

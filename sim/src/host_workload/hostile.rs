@@ -6,7 +6,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use quorra_net::host::Listener;
 
-use super::{Guest, HostWorld};
+use super::{Actor, HostWorld};
 use crate::chance::Chance;
 use crate::disturbances::Cause;
 use crate::wires::{Read, WireId, Written};
@@ -54,49 +54,49 @@ fn script(chance: &mut Chance) -> Bytes {
 }
 
 impl HostWorld {
-    fn hostile(&mut self, guest: usize) -> &mut Hostile {
-        match &mut self.guests[guest] {
-            Guest::Hostile(hostile) => hostile,
-            _ => unreachable!("guests keep their kind"),
+    fn hostile(&mut self, actor: usize) -> &mut Hostile {
+        match &mut self.actors[actor] {
+            Actor::Hostile(hostile) => hostile,
+            _ => unreachable!("actors keep their kind"),
         }
     }
 
-    pub(super) fn on_hostile(&mut self, guest: usize) {
+    pub(super) fn on_hostile(&mut self, actor: usize) {
         if !self.fleet.troubled {
             return;
         }
-        if self.hostile(guest).line.is_none() {
+        if self.hostile(actor).line.is_none() {
             let seat = self.fleet.chance.index(self.fleet.machines.len());
             let peer = self.fleet.chance.per_mille(300);
             let listener = if peer { Listener::Peer } else { Listener::Client };
             self.fleet.disturb(Cause::HostileClient, seat);
-            let wire = self.call_up(guest, seat, listener);
+            let wire = self.call_up(actor, seat, listener);
             let forges = peer && self.fleet.chance.per_mille(500);
             let forged = if forges { self.forge(seat) } else { None };
             let script = forged.unwrap_or_else(|| script(&mut self.fleet.chance));
             let (slow, listens) =
                 (self.fleet.chance.per_mille(300), self.fleet.chance.per_mille(500));
-            *self.hostile(guest) = Hostile { line: Some((wire, script)), slow, listens };
+            *self.hostile(actor) = Hostile { line: Some((wire, script)), slow, listens };
         } else if self.fleet.chance.per_mille(100) {
-            self.drop_hostile(guest);
+            self.drop_hostile(actor);
         }
-        self.spoil(guest);
+        self.spoil(actor);
         let next = self.fleet.now + self.fleet.chance.between(1_000_000, 300_000_000);
-        self.wait(guest, next);
+        self.wait(actor, next);
     }
 
-    pub(super) fn on_hostile_wire(&mut self, guest: usize, wire: WireId) {
-        if self.hostile(guest).line.as_ref().is_some_and(|(known, _)| *known == wire) {
-            let slow = self.hostile(guest).slow;
+    pub(super) fn on_hostile_wire(&mut self, actor: usize, wire: WireId) {
+        if self.hostile(actor).line.as_ref().is_some_and(|(known, _)| *known == wire) {
+            let slow = self.hostile(actor).slow;
             if !slow {
-                self.spoil(guest);
+                self.spoil(actor);
             }
         }
     }
 
     /// Sends the next part of the client's script, and discards any response that the client reads.
-    fn spoil(&mut self, guest: usize) {
-        let Guest::Hostile(hostile) = &mut self.guests[guest] else { return };
+    fn spoil(&mut self, actor: usize) {
+        let Actor::Hostile(hostile) = &mut self.actors[actor] else { return };
         let Some((wire, script)) = &mut hostile.line else { return };
         let most = if hostile.slow { 1 } else { script.len() };
         let piece = script.slice(..most.min(script.len()));
@@ -111,13 +111,13 @@ impl HostWorld {
             broken |= matches!(read, Read::End | Read::Broken);
         }
         if broken {
-            self.drop_hostile(guest);
+            self.drop_hostile(actor);
         }
     }
 
     /// Ends the client's connection: silently, with a reset, or with an orderly close.
-    pub(super) fn drop_hostile(&mut self, guest: usize) {
-        let Some((wire, _)) = self.hostile(guest).line.take() else { return };
+    pub(super) fn drop_hostile(&mut self, actor: usize) {
+        let Some((wire, _)) = self.hostile(actor).line.take() else { return };
         match self.fleet.chance.between(0, 2) {
             0 => self.fleet.wires.vanish(wire, 0),
             1 => self.fleet.wires.reset(wire, 0),

@@ -1,12 +1,12 @@
 //! The connection of a client that reads one response at a time, as lines or as gRPC messages.
 //!
-//! A guest is a simulated client of any kind.
+//! An actor is a simulated client of any kind.
 
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 
-use super::{Guest, HostWorld};
+use super::{Actor, HostWorld};
 use crate::check::{Verdict, Violation};
 use crate::coverage::Coverage;
 use crate::http::habits::Habits;
@@ -137,8 +137,8 @@ impl Ear {
     }
 }
 
-impl Guest {
-    /// The guest's connection, if it has one of this type.
+impl Actor {
+    /// The actor's connection, if it has one of this type.
     fn ear(&mut self) -> Option<&mut Ear> {
         match self {
             Self::Watcher(watcher) => watcher.ear(),
@@ -150,21 +150,21 @@ impl Guest {
 }
 
 impl HostWorld {
-    /// Passes everything that has arrived to the guest's handler.
-    pub(super) fn listen(&mut self, guest: usize) -> Verdict {
-        while let Some(ear) = self.guests[guest].ear()
+    /// Passes everything that has arrived to the actor's handler.
+    pub(super) fn listen(&mut self, actor: usize) -> Verdict {
+        while let Some(ear) = self.actors[actor].ear()
             && let Some(told) = ear.next(&mut self.fleet.wires, &mut self.fleet.trace.coverage)?
         {
-            match &self.guests[guest] {
-                Guest::V3Watcher(_) => self.on_v3_told(guest, told)?,
-                Guest::Administrator(_) => self.on_administrator_told(guest, told)?,
-                _ => self.on_told(guest, told)?,
+            match &self.actors[actor] {
+                Actor::V3Watcher(_) => self.on_v3_told(actor, told)?,
+                Actor::Administrator(_) => self.on_administrator_told(actor, told)?,
+                _ => self.on_told(actor, told)?,
             }
         }
         Ok(())
     }
 
-    /// Ends a guest's connection in a randomly chosen way, and returns its name for the trace.
+    /// Ends an actor's connection in a randomly chosen way, and returns its name for the trace.
     pub(super) fn disconnect(&mut self, wire: WireId) -> &'static str {
         let how = self.fleet.chance.pick(&["closes", "resets", "vanishes"]);
         match how {

@@ -7,7 +7,7 @@
 
 use quorra_core::store::alarm::Kind;
 
-use super::{Guest, HISTORY, HostWorld};
+use super::{Actor, HISTORY, HostWorld};
 use crate::check::{Rule, Verdict};
 use crate::describe::Time;
 use crate::wires::WireId;
@@ -32,8 +32,8 @@ impl HostWorld {
 
     /// The alarm that an administrator raises in this world.
     pub(super) fn raised_alarm(&self) -> Option<Kind> {
-        self.guests.iter().find_map(|guest| match guest {
-            Guest::Administrator(administrator) => administrator.raises,
+        self.actors.iter().find_map(|actor| match actor {
+            Actor::Administrator(administrator) => administrator.raises,
             _ => None,
         })
     }

@@ -1,6 +1,6 @@
 //! The host workload: clients of every protocol on one cluster of whole simulated servers ("hosts").
 //!
-//! The clients are called guests, and the fleet runs the machines. Parsed responses are recorded and compared
+//! The clients are called actors, and the fleet runs the machines. Parsed responses are recorded and compared
 //! with reference models, in the order of the committed log. A world is everything that one seed simulates.
 //!
 //! A run has three phases: fault injection, then recovery, in which the cluster must make progress, and
@@ -59,7 +59,7 @@ const HISTORY: usize = 0;
 const LOOK_INTERVAL: u64 = 1_000_000;
 
 /// A simulated client.
-enum Guest {
+enum Actor {
     /// Sends workload requests, and records their outcomes.
     Client(Client),
     /// Waits for v2 events.
@@ -79,8 +79,8 @@ enum Guest {
 /// One cluster and everything around it.
 pub struct HostWorld {
     pub(crate) fleet: Fleet,
-    guests: Vec<Guest>,
-    /// Each guest's timer generation. A timer from an earlier generation is ignored.
+    actors: Vec<Actor>,
+    /// Each actor's timer generation. A timer from an earlier generation is ignored.
     epochs: Vec<u64>,
     workload: Workload,
     callers: Option<Callers>,
@@ -138,7 +138,7 @@ impl HostWorld {
                 _ => {}
             }
             // Enable `--strict-reconfig-check` here only in runs without membership faults, where it affects
-            // nothing but the calls of `Guest::Administrator`.
+            // nothing but the calls of `Actor::Administrator`.
             let changes_members = [Fault::Membership, Fault::Succession].map(|it| swarm.draws(it));
             swarm.knobs.strict_reconfig_check |= seed % 2 == 1 && !changes_members.contains(&true);
             tenants = Tenants::of(seed, swarm);
@@ -146,32 +146,32 @@ impl HostWorld {
         });
         let callers = Callers::of(seed).filter(|_| tenants.is_none() && swarm.has(Part::V2Users));
         let window = chance.pick(&[200, 3_000, 65_536, 1 << 20]);
-        let mut guests = invite(&swarm, &mut chance);
+        let mut actors = invite(&swarm, &mut chance);
         if let Some(Tenants::Users(_)) = tenants {
-            // Only `Guest::Tenant` clients have v3 auth tokens, so the other clients must use v2.
-            for guest in &mut guests {
-                if let Guest::Client(client) = guest {
+            // Only `Actor::Tenant` clients have v3 auth tokens, so the other clients must use v2.
+            for actor in &mut actors {
+                if let Actor::Client(client) = actor {
                     client.dialect = Dialect::V2;
                 }
             }
         } else if swarm.has(Part::V3Watchers) {
-            guests.extend(v3_watcher::Watcher::all_of(seed).into_iter().map(Guest::V3Watcher));
+            actors.extend(v3_watcher::Watcher::all_of(seed).into_iter().map(Actor::V3Watcher));
         }
-        guests.extend(tenants.iter().flat_map(|_| Tenant::all()).map(Guest::Tenant));
+        actors.extend(tenants.iter().flat_map(|_| Tenant::all()).map(Actor::Tenant));
         if tenants.is_none() {
             // The administrator has no credentials, so it only runs in worlds without users.
             if callers.is_none() && chance.per_mille(600) && swarm.has(Part::Administrator) {
-                guests.push(Guest::Administrator(Administrator::draw(&mut chance)));
+                actors.push(Actor::Administrator(Administrator::draw(&mut chance)));
             }
-            guests.push(Guest::Client(Client::freeing_space()));
+            actors.push(Actor::Client(Client::freeing_space()));
         }
         let workload = Workload::new(seed, &swarm, chance.fork());
         let mut fleet = Fleet::new(swarm, vec![window, 65_536], trace, chance);
         fleet.plant = plant;
         let mut world = Self {
             fleet,
-            epochs: vec![0; guests.len()],
-            guests,
+            epochs: vec![0; actors.len()],
+            actors,
             workload,
             callers,
             tenants,
@@ -193,7 +193,7 @@ impl HostWorld {
         let fleet = &mut self.fleet;
         fleet.deploy_voters();
         fleet.wires.has_wide_peers = fleet.swarm.is_fast();
-        fleet.client_places = self.guests.len();
+        fleet.client_places = self.actors.len();
         fleet.refused_per_mille = if fleet.swarm.is_calm() { 0 } else { 10 };
         for machine in &mut fleet.machines {
             machine.flags.token_ttl.take_if(|_| signs_tokens);
@@ -227,8 +227,8 @@ impl HostWorld {
         for seat in 0..self.fleet.machines.len() {
             self.fleet.start(seat)?;
         }
-        for guest in 0..self.guests.len() {
-            self.rest(guest, self.fleet.swarm.think_max);
+        for actor in 0..self.actors.len() {
+            self.rest(actor, self.fleet.swarm.think_max);
         }
         let end = nanos(self.fleet.swarm.trouble);
         self.run_until(|world| world.fleet.now >= end)?;
@@ -257,8 +257,8 @@ impl fleet::Workload for HostWorld {
 
     fn on_news(&mut self, news: News) -> Verdict {
         match news {
-            News::Timer(guest, epoch) if self.epochs[guest] == epoch => self.on_guest(guest)?,
-            News::Wire(guest, wire) => self.on_guest_wire(guest, wire)?,
+            News::Timer(actor, epoch) if self.epochs[actor] == epoch => self.on_actor(actor)?,
+            News::Wire(actor, wire) => self.on_actor_wire(actor, wire)?,
             News::Succession(away) => self.begin_succession(away),
             _ => return Ok(()),
         }
@@ -267,21 +267,21 @@ impl fleet::Workload for HostWorld {
     }
 }
 
-/// Draws the guests: workload clients, v2 watchers, sometimes misbehaving clients, and an operator if
+/// Draws the actors: workload clients, v2 watchers, sometimes misbehaving clients, and an operator if
 /// the world has membership changes.
-fn invite(swarm: &Swarm, chance: &mut Chance) -> Vec<Guest> {
-    let mut guests = Vec::new();
+fn invite(swarm: &Swarm, chance: &mut Chance) -> Vec<Actor> {
+    let mut actors = Vec::new();
     for _ in 0..swarm.clients {
-        guests.push(Guest::Client(Client::draw(chance)));
+        actors.push(Actor::Client(Client::draw(chance)));
     }
     for _ in 0..chance.between(0, 3) * u64::from(swarm.has(Part::V2Watchers)) {
-        guests.push(Guest::Watcher(Watcher::default()));
+        actors.push(Actor::Watcher(Watcher::default()));
     }
     for _ in 0..chance.pick(&[0, 0, 1, 3]) * u64::from(swarm.has(Part::Hostile)) {
-        guests.push(Guest::Hostile(Hostile::default()));
+        actors.push(Actor::Hostile(Hostile::default()));
     }
     if swarm.faults.contains_key(&Fault::Membership) {
-        guests.push(Guest::Operator(Operator::default()));
+        actors.push(Actor::Operator(Operator::default()));
     }
-    guests
+    actors
 }

@@ -10,7 +10,7 @@ use quorra_core::identity::MemberId;
 use quorra_core::store::membership::{Member as Identity, Membership};
 use quorra_net::host::Listener;
 
-use super::{Guest, HostWorld};
+use super::{Actor, HostWorld};
 use crate::callers;
 use crate::chance::nanos;
 use crate::faults::Fault;
@@ -93,40 +93,40 @@ impl Wish {
 }
 
 impl HostWorld {
-    fn operator(&mut self, guest: usize) -> &mut Operator {
-        match &mut self.guests[guest] {
-            Guest::Operator(operator) => operator,
-            _ => unreachable!("guests keep their kind"),
+    fn operator(&mut self, actor: usize) -> &mut Operator {
+        match &mut self.actors[actor] {
+            Actor::Operator(operator) => operator,
+            _ => unreachable!("actors keep their kind"),
         }
     }
 
     /// Handles the operator's timer: checks the machines, and sends the next request if one is due.
-    pub(super) fn on_operator(&mut self, guest: usize) {
+    pub(super) fn on_operator(&mut self, actor: usize) {
         self.tend_machines();
         let now = self.fleet.now;
-        if self.operator(guest).line.as_ref().is_some_and(|errand| errand.until <= now) {
-            self.end_errand(guest, false);
+        if self.operator(actor).line.as_ref().is_some_and(|errand| errand.until <= now) {
+            self.end_errand(actor, false);
         }
-        let operator = self.operator(guest);
+        let operator = self.operator(actor);
         if operator.line.is_none() && !operator.home {
             let due = operator.next <= now;
-            if let Some((seat, wish)) = self.wish(guest, due) {
-                self.send_errand(guest, seat, &wish);
+            if let Some((seat, wish)) = self.wish(actor, due) {
+                self.send_errand(actor, seat, &wish);
             }
         }
-        self.wait(guest, now + ROUND);
+        self.wait(actor, now + ROUND);
     }
 
     /// Stops the operator from sending requests for the rest of the run.
-    pub(super) fn send_operator_home(&mut self, guest: usize) {
-        self.operator(guest).home = true;
-        self.end_errand(guest, false);
+    pub(super) fn send_operator_home(&mut self, actor: usize) {
+        self.operator(actor).home = true;
+        self.end_errand(actor, false);
     }
 
     // --- Choosing membership changes.
 
     /// Chooses the next membership change, and the seat to send it to. May wipe a disk instead.
-    fn wish(&mut self, guest: usize, due: bool) -> Option<(usize, Wish)> {
+    fn wish(&mut self, actor: usize, due: bool) -> Option<(usize, Wish)> {
         let running = self.fleet.running();
         if running.is_empty() {
             return None;
@@ -144,7 +144,7 @@ impl HostWorld {
         }
         let mean = *self.fleet.swarm.faults.get(&Fault::Membership)?;
         let pause = self.fleet.chance.between(0, 2 * nanos(mean));
-        self.operator(guest).next = self.fleet.now + pause;
+        self.operator(actor).next = self.fleet.now + pause;
         let draw = self.fleet.chance.between(0, 13);
         let wish = match draw {
             10..13 => {
@@ -202,8 +202,8 @@ impl HostWorld {
     /// Tells the fault injection whether the operator is ready to replace a member that loses its disk.
     pub(super) fn update_tending(&mut self) {
         let is_ready =
-            |guest: &Guest| matches!(guest, Guest::Operator(it) if it.expects_no_removal());
-        self.fleet.is_tended = self.succession.is_none() && self.guests.iter().any(is_ready);
+            |actor: &Actor| matches!(actor, Actor::Operator(it) if it.expects_no_removal());
+        self.fleet.is_tended = self.succession.is_none() && self.actors.iter().any(is_ready);
     }
 
     /// Whether a member that lost its disk is not replaced yet.
@@ -272,27 +272,27 @@ impl HostWorld {
 
     // --- Sending requests.
 
-    fn send_errand(&mut self, guest: usize, seat: usize, wish: &Wish) {
-        let wire = self.call_up(guest, seat, Listener::Client);
+    fn send_errand(&mut self, actor: usize, seat: usize, wish: &Wish) {
+        let wire = self.call_up(actor, seat, Listener::Client);
         self.fleet.trace.record(self.fleet.now, &Traffic::Wishes { seat, what: &wish.path });
         self.fleet.trace.strike(Fault::Membership);
         let (removes, until) = (wish.method == "DELETE", self.fleet.now + PATIENCE);
         let authorization = self.callers.as_ref().map(|_| callers::root_authorization());
         let text = wish.text(authorization.as_deref());
-        self.operator(guest).line = Some(Errand { wire, text, removes, until });
-        self.on_operator_wire(guest, wire);
+        self.operator(actor).line = Some(Errand { wire, text, removes, until });
+        self.on_operator_wire(actor, wire);
     }
 
     /// The operator's connection can be read or written, or is broken.
-    pub(super) fn on_operator_wire(&mut self, guest: usize, wire: WireId) {
-        let Guest::Operator(operator) = &mut self.guests[guest] else { return };
+    pub(super) fn on_operator_wire(&mut self, actor: usize, wire: WireId) {
+        let Actor::Operator(operator) = &mut self.actors[actor] else { return };
         let Some(errand) = operator.line.as_mut().filter(|errand| errand.wire == wire) else {
             return;
         };
         match self.fleet.wires.write(wire, 0, &errand.text) {
             Written::Taken(count) => drop(errand.text.split_to(count)),
             Written::Blocked => {}
-            Written::Broken => return self.end_errand(guest, false),
+            Written::Broken => return self.end_errand(actor, false),
         }
         match self.fleet.wires.read(wire, 0, 64 << 10) {
             Read::Bytes(answer) => {
@@ -302,15 +302,15 @@ impl HostWorld {
                 // A 5xx status may be a timeout, after which the change can still commit.
                 let is_sure =
                     [&b"HTTP/1.1 2"[..], b"HTTP/1.1 4"].iter().any(|s| answer.starts_with(s));
-                self.end_errand(guest, is_sure);
+                self.end_errand(actor, is_sure);
             }
             Read::Nothing => {}
-            Read::End | Read::Broken => self.end_errand(guest, false),
+            Read::End | Read::Broken => self.end_errand(actor, false),
         }
     }
 
-    fn end_errand(&mut self, guest: usize, is_sure: bool) {
-        let operator = self.operator(guest);
+    fn end_errand(&mut self, actor: usize, is_sure: bool) {
+        let operator = self.operator(actor);
         let Some(errand) = operator.line.take() else { return };
         operator.doubts += usize::from(errand.removes && !is_sure);
         self.fleet.wires.close(errand.wire, 0);

@@ -12,7 +12,7 @@ use quorra_core::store::v3::Error;
 use quorra_core::store::v3::auth::Refusal;
 use quorra_net::host::Listener;
 
-use super::{Guest, HISTORY, HostWorld, services};
+use super::{Actor, HISTORY, HostWorld, services};
 use crate::check::refusals;
 use crate::check::services::Observation;
 use crate::check::{Rule, Verdict};
@@ -70,10 +70,10 @@ impl Tenant {
 }
 
 impl HostWorld {
-    fn tenant(&mut self, guest: usize) -> &mut Tenant {
-        match &mut self.guests[guest] {
-            Guest::Tenant(tenant) => tenant,
-            _ => unreachable!("guests keep their kind"),
+    fn tenant(&mut self, actor: usize) -> &mut Tenant {
+        match &mut self.actors[actor] {
+            Actor::Tenant(tenant) => tenant,
+            _ => unreachable!("actors keep their kind"),
         }
     }
 
@@ -83,29 +83,29 @@ impl HostWorld {
     }
 
     /// Handles a tenant's timer: its pause is over, or its call has timed out.
-    pub(super) fn on_tenant(&mut self, guest: usize) -> Verdict {
+    pub(super) fn on_tenant(&mut self, actor: usize) -> Verdict {
         if !self.fleet.troubled {
-            match self.is_owed_an_answer(guest) {
-                true => self.rest(guest, self.fleet.swarm.knobs.election_timeout),
-                false => self.drop_tenant(guest),
+            match self.is_owed_an_answer(actor) {
+                true => self.rest(actor, self.fleet.swarm.knobs.election_timeout),
+                false => self.drop_tenant(actor),
             }
             return Ok(());
         }
-        let leaves = if self.tenant(guest).is_waiting() { 600 } else { 15 };
+        let leaves = if self.tenant(actor).is_waiting() { 600 } else { 15 };
         if self.fleet.chance.per_mille(leaves) {
-            self.drop_tenant(guest);
+            self.drop_tenant(actor);
         }
-        self.end_call(guest);
-        let number = self.tenant(guest).number;
+        self.end_call(actor);
+        let number = self.tenant(actor).number;
         if let Some((ask, token)) = self.tenants.as_mut().and_then(|all| all.ask(number)) {
-            self.begin_call(guest, ask, token);
+            self.begin_call(actor, ask, token);
         }
-        self.on_tenant_wire(guest)
+        self.on_tenant_wire(actor)
     }
 
-    fn is_owed_an_answer(&self, guest: usize) -> bool {
-        let Guest::Tenant(Tenant { line: Some((wire, _)), seat, open: Some(open), .. }) =
-            &self.guests[guest]
+    fn is_owed_an_answer(&self, actor: usize) -> bool {
+        let Actor::Tenant(Tenant { line: Some((wire, _)), seat, open: Some(open), .. }) =
+            &self.actors[actor]
         else {
             return false;
         };
@@ -116,19 +116,19 @@ impl HostWorld {
             && leader.is_none_or(|leader| leader.membership().members.contains_key(&id))
     }
 
-    fn begin_call(&mut self, guest: usize, ask: Ask, token: Option<String>) {
-        if self.tenant(guest).line.is_none() {
+    fn begin_call(&mut self, actor: usize, ask: Ask, token: Option<String>) {
+        if self.tenant(actor).line.is_none() {
             let seat = self.fleet.chance.index(self.fleet.machines.len());
-            let wire = self.call_up(guest, seat, Listener::Client);
+            let wire = self.call_up(actor, seat, Listener::Client);
             let talk = Talk::http2(Habits {
                 granted: self.fleet.chance.pick(&[8_000, 65_535]),
                 ..Habits::draw(&mut self.fleet.chance)
             });
-            let tenant = self.tenant(guest);
+            let tenant = self.tenant(actor);
             (tenant.seat, tenant.line) = (seat, Some((wire, talk)));
         }
         let number = self.history.next_call();
-        let Tenant { line: Some((_, talk)), seat, call, .. } = self.tenant(guest) else { return };
+        let Tenant { line: Some((_, talk)), seat, call, .. } = self.tenant(actor) else { return };
         *call = number;
         talk.ask(number as Token, &Call { authorization: token.clone(), ..services::call(&ask) });
         let seat = *seat;
@@ -155,54 +155,54 @@ impl HostWorld {
             file: Vec::new(),
             heard: None,
         };
-        self.tenant(guest).open = Some(Box::new(open));
+        self.tenant(actor).open = Some(Box::new(open));
         let patience = self.fleet.chance.between(20_000_000, 3_000_000_000);
-        self.wait(guest, self.fleet.now + patience);
+        self.wait(actor, self.fleet.now + patience);
     }
 
     /// Cancels the tenant's call if it is still open, and schedules the next one.
-    fn end_call(&mut self, guest: usize) {
-        let Tenant { line, call, open, .. } = self.tenant(guest);
+    fn end_call(&mut self, actor: usize) {
+        let Tenant { line, call, open, .. } = self.tenant(actor);
         if let (Some(_), Some((_, talk))) = (open.take(), line) {
             talk.cancel(*call as Token);
         }
-        self.rest(guest, self.fleet.swarm.think_max);
+        self.rest(actor, self.fleet.swarm.think_max);
     }
 
     /// Disconnects the tenant in a randomly chosen way.
-    pub(super) fn drop_tenant(&mut self, guest: usize) {
-        if let Some((wire, _)) = self.tenant(guest).line.take() {
+    pub(super) fn drop_tenant(&mut self, actor: usize) {
+        if let Some((wire, _)) = self.tenant(actor).line.take() {
             let how = self.disconnect(wire);
-            self.fleet.trace.record(self.fleet.now, &Traffic::Leaves { client: guest, how });
-            self.end_call(guest);
+            self.fleet.trace.record(self.fleet.now, &Traffic::Leaves { client: actor, how });
+            self.end_call(actor);
         }
     }
 
     /// Writes pending output, and handles all available input.
-    pub(super) fn on_tenant_wire(&mut self, guest: usize) -> Verdict {
-        while let Guest::Tenant(Tenant { line: Some((wire, talk)), .. }) = &mut self.guests[guest] {
+    pub(super) fn on_tenant_wire(&mut self, actor: usize) -> Verdict {
+        while let Actor::Tenant(Tenant { line: Some((wire, talk)), .. }) = &mut self.actors[actor] {
             match talk.exchange(*wire, &mut self.fleet.wires, &mut self.fleet.trace.coverage)? {
                 Exchanged::Heard(parts) => {
-                    parts.into_iter().try_for_each(|part| self.on_part(guest, part))?;
+                    parts.into_iter().try_for_each(|part| self.on_part(actor, part))?;
                 }
                 Exchanged::Nothing => break,
-                Exchanged::Over => self.drop_tenant(guest),
+                Exchanged::Over => self.drop_tenant(actor),
             }
         }
         Ok(())
     }
 
-    fn on_part(&mut self, guest: usize, part: Heard) -> Verdict {
-        let Some(open) = &mut self.tenant(guest).open else { return Ok(()) };
+    fn on_part(&mut self, actor: usize, part: Heard) -> Verdict {
+        let Some(open) = &mut self.tenant(actor).open else { return Ok(()) };
         match part {
             Heard::Head(_, _, fields) => open.head = fields,
             Heard::Body(_, bytes) => {
                 open.body.extend_from_slice(&bytes);
-                while let Some(open) = &mut self.tenant(guest).open
+                while let Some(open) = &mut self.tenant(actor).open
                     && let Some(message) = take_message(&mut open.body)
                 {
                     if let Some(told) = services::told(&open.ask, &message, &mut open.file)? {
-                        self.on_tenant_told(guest, told)?;
+                        self.on_tenant_told(actor, told)?;
                     }
                 }
             }
@@ -210,7 +210,7 @@ impl HostWorld {
                 let fields = if trailers.is_empty() { &open.head } else { &trailers };
                 let told = if field(fields, "grpc-status") != Some("0") {
                     let text = field(fields, "grpc-message").unwrap_or_default().to_owned();
-                    let (asked, Tenant { seat, call, .. }) = (open.asked, &*self.tenant(guest));
+                    let (asked, Tenant { seat, call, .. }) = (open.asked, &*self.tenant(actor));
                     let (seat, call) = (*seat, *call);
                     // A compaction aborts a download that this tenant reads slowly.
                     if services::is_unavailable(&text) && !text.contains("download was aborted") {
@@ -229,18 +229,18 @@ impl HostWorld {
                 } else {
                     None
                 };
-                told.map_or(Ok(()), |told| self.on_tenant_told(guest, told))?;
-                self.end_call(guest);
+                told.map_or(Ok(()), |told| self.on_tenant_told(actor, told))?;
+                self.end_call(actor);
             }
-            Heard::Cancelled(_) => self.drop_tenant(guest),
+            Heard::Cancelled(_) => self.drop_tenant(actor),
             Heard::Last => {}
         }
         Ok(())
     }
 
-    fn on_tenant_told(&mut self, guest: usize, told: Told) -> Verdict {
-        let Guest::Tenant(Tenant { number, seat, call, open: Some(open), .. }) =
-            &mut self.guests[guest]
+    fn on_tenant_told(&mut self, actor: usize, told: Told) -> Verdict {
+        let Actor::Tenant(Tenant { number, seat, call, open: Some(open), .. }) =
+            &mut self.actors[actor]
         else {
             return Ok(());
         };
@@ -267,7 +267,7 @@ impl HostWorld {
             forgotten: replica.map_or(unknown, |it| it.raft().base().index.max(member.recovered)),
         });
         if is_refused {
-            self.end_call(guest);
+            self.end_call(actor);
         }
         Ok(())
     }

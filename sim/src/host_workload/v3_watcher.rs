@@ -16,7 +16,7 @@ use quorra_net::proto::{
 use super::listening::{Ear, Told};
 use super::liveness::FAST_SILENCE;
 use super::v3::{Form, ends, gateway_refusal, grpc_call, record, refusal, revision, text};
-use super::{Guest, HostWorld};
+use super::{Actor, HostWorld};
 use crate::chance::Chance;
 use crate::check::refusals;
 use crate::check::watches::{End, Response, Watch};
@@ -84,38 +84,38 @@ impl Watcher {
 }
 
 impl HostWorld {
-    fn v3_watcher(&mut self, guest: usize) -> &mut Watcher {
-        match &mut self.guests[guest] {
-            Guest::V3Watcher(watcher) => watcher,
-            _ => unreachable!("guests keep their kind"),
+    fn v3_watcher(&mut self, actor: usize) -> &mut Watcher {
+        match &mut self.actors[actor] {
+            Actor::V3Watcher(watcher) => watcher,
+            _ => unreachable!("actors keep their kind"),
         }
     }
 
-    pub(super) fn on_v3_watcher(&mut self, guest: usize) -> Verdict {
+    pub(super) fn on_v3_watcher(&mut self, actor: usize) -> Verdict {
         if !self.fleet.troubled {
             return Ok(());
         }
-        if let Some(mut stream) = self.v3_watcher(guest).stream.take() {
+        if let Some(mut stream) = self.v3_watcher(actor).stream.take() {
             self.note_silence(&mut stream);
             if stream.is_grpc {
                 self.change_watches(&mut stream);
             }
-            self.v3_watcher(guest).stream = Some(stream);
+            self.v3_watcher(actor).stream = Some(stream);
             if self.fleet.chance.per_mille(100) {
-                self.end_v3_watches(guest, true);
+                self.end_v3_watches(actor, true);
             }
         } else {
-            let mut watches = std::mem::take(&mut self.v3_watcher(guest).resume);
+            let mut watches = std::mem::take(&mut self.v3_watcher(actor).resume);
             if watches.is_empty() || self.fleet.chance.per_mille(200) {
                 watches =
                     (0..self.fleet.chance.between(1, 3)).map(|_| self.draw_v3_watch()).collect();
             }
             let seat = self.fleet.chance.index(self.fleet.machines.len());
-            self.begin_v3_watches(guest, seat, watches);
+            self.begin_v3_watches(actor, seat, watches);
         }
         let next = self.fleet.now + self.fleet.chance.between(20_000_000, 700_000_000);
-        self.wait(guest, next);
-        self.listen(guest)
+        self.wait(actor, next);
+        self.listen(actor)
     }
 
     /// Records prolonged silence for the checker: in a run without faults or slow links, a silent stream must
@@ -191,9 +191,9 @@ impl HostWorld {
         WatchRequestKind::Create(request)
     }
 
-    fn begin_v3_watches(&mut self, guest: usize, seat: usize, watches: Vec<Watch>) {
+    fn begin_v3_watches(&mut self, actor: usize, seat: usize, watches: Vec<Watch>) {
         let (wire, is_grpc) =
-            (self.call_up(guest, seat, Listener::Client), self.fleet.chance.per_mille(700));
+            (self.call_up(actor, seat, Listener::Client), self.fleet.chance.per_mille(700));
         let habits = Habits::draw(&mut self.fleet.chance);
         let mut stream = Stream {
             ear: if is_grpc { Ear::over_http2(wire, habits) } else { Ear::new(wire) },
@@ -218,18 +218,18 @@ impl HostWorld {
             let (target, media) = ("/v3/watch".to_owned(), "application/json");
             stream.ear.ask(0, &Call { method: "POST", target, media, authorization: None, body });
         }
-        self.v3_watcher(guest).stream = Some(Box::new(stream));
+        self.v3_watcher(actor).stream = Some(Box::new(stream));
     }
 
     /// Adds a client that watches the entire uncompacted history, which can take several responses.
     pub(super) fn watch_whole_past(&mut self, seat: usize) {
-        self.guests.push(Guest::V3Watcher(Watcher::default()));
+        self.actors.push(Actor::V3Watcher(Watcher::default()));
         self.epochs.push(0);
         let compacted =
             self.fleet.machines[seat].replica().map_or(0, |it| it.state().v3().compact_revision());
         let everything = Watch::new(Interval::From("key".into()), compacted.max(1));
         let with_previous = Watch { wants_previous: true, ..everything.clone() };
-        self.begin_v3_watches(self.guests.len() - 1, seat, vec![everything, with_previous]);
+        self.begin_v3_watches(self.actors.len() - 1, seat, vec![everything, with_previous]);
     }
 
     fn draw_v3_watch(&mut self) -> Watch {
@@ -266,8 +266,8 @@ impl HostWorld {
         }
     }
 
-    pub(super) fn on_v3_told(&mut self, guest: usize, told: Told) -> Verdict {
-        let Guest::V3Watcher(Watcher { stream: Some(stream), .. }) = &mut self.guests[guest] else {
+    pub(super) fn on_v3_told(&mut self, actor: usize, told: Told) -> Verdict {
+        let Actor::V3Watcher(Watcher { stream: Some(stream), .. }) = &mut self.actors[actor] else {
             return Ok(());
         };
         let (began, seat, leaves) = (stream.began, stream.seat, matches!(told, Told::End(_)));
@@ -301,27 +301,27 @@ impl HostWorld {
                 format!("m{seat} ends the stream of call {call}")
             })?;
         }
-        self.end_v3_watches(guest, leaves);
+        self.end_v3_watches(actor, leaves);
         Ok(())
     }
 
     /// Ends the client's connection, keeps its watches for the final check, and notes where to resume.
-    pub(super) fn end_v3_watches(&mut self, guest: usize, leaves: bool) {
-        let Some(stream) = self.v3_watcher(guest).stream.take() else { return };
+    pub(super) fn end_v3_watches(&mut self, actor: usize, leaves: bool) {
+        let Some(stream) = self.v3_watcher(actor).stream.take() else { return };
         match leaves {
             true => drop(self.disconnect(stream.ear.wire)),
             false => self.fleet.wires.close(stream.ear.wire, 0),
         }
         let wanted = stream.watches.iter().filter(|open| !open.is_cancelled).take(4);
-        self.v3_watcher(guest).resume = wanted.map(|open| open.watch.resumed()).collect();
+        self.v3_watcher(actor).resume = wanted.map(|open| open.watch.resumed()).collect();
         self.v3_watched.extend(stream.watches.into_iter().map(|open| open.watch));
     }
 
     /// Finds a watch that is open on a running member but lacks an event or a confirmation. Returns its call
     /// number.
     pub(super) fn lagging_watch(&self, changes: &[Change]) -> Option<usize> {
-        let streams = self.guests.iter().filter_map(|guest| match guest {
-            Guest::V3Watcher(watcher) => watcher.stream.as_ref(),
+        let streams = self.actors.iter().filter_map(|actor| match actor {
+            Actor::V3Watcher(watcher) => watcher.stream.as_ref(),
             _ => None,
         });
         let mut watches =

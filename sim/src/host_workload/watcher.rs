@@ -12,7 +12,7 @@ use quorra_core::store::v2::{Action, Event, Path, Watch};
 use quorra_net::host::Listener;
 
 use super::listening::{Ear, Told};
-use super::{Guest, HostWorld, v2};
+use super::{Actor, HostWorld, v2};
 use crate::callers::Callers;
 use crate::check::{Verdict, Violation, require};
 use crate::fleet::step::Traffic;
@@ -60,23 +60,23 @@ impl Watcher {
 }
 
 impl HostWorld {
-    fn watcher(&mut self, guest: usize) -> &mut Watcher {
-        match &mut self.guests[guest] {
-            Guest::Watcher(watcher) => watcher,
-            _ => unreachable!("guests keep their kind"),
+    fn watcher(&mut self, actor: usize) -> &mut Watcher {
+        match &mut self.actors[actor] {
+            Actor::Watcher(watcher) => watcher,
+            _ => unreachable!("actors keep their kind"),
         }
     }
 
-    pub(super) fn on_watcher(&mut self, guest: usize) -> Verdict {
+    pub(super) fn on_watcher(&mut self, actor: usize) -> Verdict {
         if !self.fleet.troubled {
             return Ok(());
         }
-        if self.watcher(guest).line.is_none() {
-            let resumes = self.watcher(guest).resume.clone();
+        if self.watcher(actor).line.is_none() {
+            let resumes = self.watcher(actor).resume.clone();
             let watch = resumes.filter(|_| self.fleet.chance.per_mille(700));
             let watch = watch.unwrap_or_else(|| self.draw_watch());
             let seat = self.fleet.chance.index(self.fleet.machines.len());
-            let wire = self.call_up(guest, seat, Listener::Client);
+            let wire = self.call_up(actor, seat, Listener::Client);
             let line = Line {
                 ear: Ear::new(wire),
                 status: 0,
@@ -84,14 +84,14 @@ impl HostWorld {
                 asked_at: None,
                 record: Record::of(watch),
             };
-            self.watcher(guest).line = Some(Box::new(line));
-            self.watch(guest);
+            self.watcher(actor).line = Some(Box::new(line));
+            self.watch(actor);
         } else if self.fleet.chance.per_mille(200) {
-            self.end_watch(guest, true);
+            self.end_watch(actor, true);
         }
         let next = self.fleet.now + self.fleet.chance.between(50_000_000, 2_000_000_000);
-        self.wait(guest, next);
-        self.listen(guest)
+        self.wait(actor, next);
+        self.listen(actor)
     }
 
     fn draw_watch(&mut self) -> Watch {
@@ -112,16 +112,16 @@ impl HostWorld {
     }
 
     /// The current incarnation and v2 index of the member that the watcher is connected to.
-    fn watched_member(&mut self, guest: usize) -> Option<(u64, u64)> {
-        let seat = self.watcher(guest).line.as_ref()?.seat;
+    fn watched_member(&mut self, actor: usize) -> Option<(u64, u64)> {
+        let seat = self.watcher(actor).line.as_ref()?.seat;
         let member = &self.fleet.machines[seat];
         Some((member.incarnation, member.replica()?.state().v2().index()))
     }
 
-    fn watch(&mut self, guest: usize) {
-        let asked_at = self.watched_member(guest);
+    fn watch(&mut self, actor: usize) {
+        let asked_at = self.watched_member(actor);
         let reader = self.callers.as_mut().map(Callers::reader);
-        let watcher = self.watcher(guest);
+        let watcher = self.watcher(actor);
         let token = watcher.asked;
         watcher.asked += 1;
         if let Some(line) = &mut watcher.line {
@@ -136,33 +136,33 @@ impl HostWorld {
         }
     }
 
-    pub(super) fn on_told(&mut self, guest: usize, told: Told) -> Verdict {
-        let Some(line) = &mut self.watcher(guest).line else { return Ok(()) };
+    pub(super) fn on_told(&mut self, actor: usize, told: Told) -> Verdict {
+        let Some(line) = &mut self.watcher(actor).line else { return Ok(()) };
         match told {
             Told::Head(status, fields) => {
                 line.status = status;
                 let index = field(&fields, "x-etcd-index").and_then(|text| text.parse().ok());
                 line.record.registered = index.filter(|_| status == 200);
             }
-            Told::Line(text) => return self.on_event_line(guest, &text),
+            Told::Line(text) => return self.on_event_line(actor, &text),
             Told::End(_) => {
                 let next =
                     Watch { wait_index: line.record.next_index(), ..line.record.watch.clone() };
                 let heard = std::mem::replace(&mut line.record, Record::of(next));
                 self.watched.push(heard);
                 if self.fleet.troubled {
-                    self.watch(guest);
+                    self.watch(actor);
                 }
             }
-            Told::Over => self.end_watch(guest, false),
+            Told::Over => self.end_watch(actor, false),
         }
         Ok(())
     }
 
     /// One line of a watch's body.
-    fn on_event_line(&mut self, guest: usize, text: &[u8]) -> Verdict {
-        let (now, told_at) = (self.fleet.now, self.watched_member(guest));
-        let Some(line) = &mut self.watcher(guest).line else { return Ok(()) };
+    fn on_event_line(&mut self, actor: usize, text: &[u8]) -> Verdict {
+        let (now, told_at) = (self.fleet.now, self.watched_member(actor));
+        let Some(line) = &mut self.watcher(actor).line else { return Ok(()) };
         let value = v2::parse(text)?;
         if line.status != 200 {
             let code = value["errorCode"].as_u64();
@@ -185,26 +185,26 @@ impl HostWorld {
         let index = event.node.modified_index;
         let key = String::from_utf8_lossy(event.node.path.as_bytes()).into_owned();
         line.record.heard.push(event);
-        self.fleet.trace.record(now, &Traffic::Heard { client: guest, index, key: &key });
+        self.fleet.trace.record(now, &Traffic::Heard { client: actor, index, key: &key });
         Ok(())
     }
 
     /// Ends the watcher's connection, keeps its record for the final check, and notes where to resume.
-    pub(super) fn end_watch(&mut self, guest: usize, leaves: bool) {
-        let Some(line) = self.watcher(guest).line.take() else { return };
+    pub(super) fn end_watch(&mut self, actor: usize, leaves: bool) {
+        let Some(line) = self.watcher(actor).line.take() else { return };
         match leaves {
             true => drop(self.disconnect(line.ear.wire)),
             false => self.fleet.wires.close(line.ear.wire, 0),
         }
         let wait_index = line.record.next_index();
-        self.watcher(guest).resume = Some(Watch { wait_index, ..line.record.watch.clone() });
+        self.watcher(actor).resume = Some(Watch { wait_index, ..line.record.watch.clone() });
         self.watched.push(line.record);
     }
 
     /// Finds a long poll that is still open on a running member although a matching event has occurred.
     pub(super) fn unanswered_poll(&self, events: &[Event]) -> Option<&Watch> {
-        let watchers = self.guests.iter().filter_map(|guest| match guest {
-            Guest::Watcher(Watcher { line: Some(line), .. }) => Some(line),
+        let watchers = self.actors.iter().filter_map(|actor| match actor {
+            Actor::Watcher(Watcher { line: Some(line), .. }) => Some(line),
             _ => None,
         });
         let mut served = watchers.filter(|line| self.is_served(line.ear.wire));
@@ -445,9 +445,9 @@ mod tests {
     }
 
     /// Bob's watch begins before authentication is enabled, so he is never authenticated. The check
-    /// must allow what the guest role may read, even if his own roles do not.
+    /// must allow what the guest role may read, even if its own roles do not.
     #[test]
-    fn who_began_before_rules_counted_hears_what_guests_may() {
+    fn a_watch_from_before_authentication_receives_what_guests_may_read() {
         let hash = Some(PasswordHash("x".to_owned()));
         let mut open = Model::default();
         let root = Change::PutUser { name: "root".to_owned(), hash, has_list: false };
