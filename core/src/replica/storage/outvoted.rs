@@ -378,6 +378,8 @@ impl Outvoted {
         effects: &mut Effects,
     ) {
         let Some(copy) = self.copy.take() else { return };
+        // A directory listing may have included the file while it was being verified.
+        self.numbers.remove(&copy.number);
         let remove = DiskOp::Remove(File::Outvoted(copy.number));
         bulk.submit(Purpose::Removal, Vec::from([remove]), effects);
         if copy.is_precaution {
