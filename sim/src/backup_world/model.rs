@@ -63,8 +63,9 @@ pub(super) struct History {
     /// When this history's first piece reached the target. `last_stored` is for its latest file of any kind.
     pub(super) first_stored: Option<u64>,
     pub(super) last_stored: u64,
-    /// When the upload of its newest heartbeat began.
+    /// When the upload of its newest heartbeat began. A retry that stores the same file again does not count.
     pub(super) last_heartbeat: u64,
+    heartbeats: BTreeSet<String>,
     /// The last entry that a leader has stored in a log piece. `confirmed` is its value at the latest
     /// heartbeat.
     stored: Index,
@@ -195,7 +196,7 @@ impl Model {
         history.last_stored = now;
         if Piece::parse(name).is_some() {
             history.first_stored.get_or_insert(now);
-        } else if is_heartbeat(name) {
+        } else if is_heartbeat(name) && history.heartbeats.insert(name.to_owned()) {
             history.last_heartbeat = history.last_heartbeat.max(begun);
         }
     }
