@@ -270,9 +270,11 @@ impl Catalog {
         // gap.
         let newest_log = self.logs_after(series, floor).next_back().map(|(_, piece)| piece);
         let first_full = || self.fulls(series).find(|full| full.end.index >= floor);
-        let piece = match self.floor(series) {
-            Some(_) => newest_log.or_else(first_full),
-            None => newest_log.or_else(|| self.fulls(series).next_back()),
+        // Version 0.2.0 writes neither note, and deletes the log between its older full backups. A later
+        // version writes the label first, and may have stopped before the floor.
+        let piece = match self.floor(series).is_some() || self.label(series).is_some() {
+            true => newest_log.or_else(first_full),
+            false => newest_log.or_else(|| self.fulls(series).next_back()),
         };
         piece.copied().filter(|piece| self.reaches(series, piece.end.index))
     }

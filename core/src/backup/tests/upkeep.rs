@@ -207,3 +207,13 @@ fn overlapping_pieces_with_equal_terms_and_timestamps_must_have_equal_entries() 
     original.files.insert(name, log_piece::encode(piece.series, start, &entries).1);
     assert_eq!(original.request(Goal::Latest), Err(Refusal::Mixed(piece)));
 }
+
+#[test]
+fn a_new_leader_continues_the_log_from_the_first_full_backup_if_the_floor_was_never_stored() {
+    let mut target = Target::labelled(1, 8);
+    let unsent = target.log(3);
+    target.full();
+    target.files.retain(|name, _| *name != unsent && !name.contains("-floor-"));
+    let tip = target.catalog().tip_of(target.series);
+    assert_eq!(tip.map(|piece| piece.end.index), Some(Index(8)));
+}
