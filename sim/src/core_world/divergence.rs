@@ -73,6 +73,8 @@ impl CoreWorld {
     }
 
     fn replace_state(&mut self, seat: usize, index: Index) -> Verdict {
+        // A listing can include a file whose removal is still queued. The server lists again afterwards.
+        self.list_set_aside(seat);
         let read = self.witness(seat, Workload::read_all(true));
         let is_replaced = |world: &Self| world.applied_by(seat) != Some(index);
         for fault in [Fault::FullDisk, Fault::FailedReads] {
@@ -120,8 +122,12 @@ impl CoreWorld {
     /// A member keeps only a limited number of set-aside states. At that limit its repair waits, so this
     /// deletes the oldest, as an operator would.
     fn make_room_for_state(&mut self, seat: usize) {
+        self.members[seat].disk.make_room_for_repair();
+        self.list_set_aside(seat);
+    }
+
+    fn list_set_aside(&mut self, seat: usize) {
         let member = &mut self.members[seat];
-        member.disk.make_room_for_repair();
         if let Some(process) = &mut member.process {
             process.replica.note_set_aside(member.disk.all_set_aside_numbers());
         }
