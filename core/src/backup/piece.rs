@@ -10,6 +10,7 @@
 //!
 //! `SERIES` is `quorra-CLUSTER-BEGUN`. Times are nanoseconds since 1970.
 
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
 use core::fmt;
@@ -57,6 +58,17 @@ pub struct Series {
 }
 
 impl Series {
+    /// A series that begins at `now`, or at the first later nanosecond that gives it an unused name.
+    ///
+    /// If the wall clock stands still, the time alone would name the series that the new one is to replace.
+    pub(crate) fn unused(cluster: ClusterId, now: WallTime, existing: &BTreeSet<Self>) -> Self {
+        let mut series = Self { begun: now, cluster };
+        while existing.contains(&series) {
+            series.begun.0 = series.begun.0.wrapping_add(1);
+        }
+        series
+    }
+
     /// Takes the first three fields of a file's name.
     pub(super) fn parse<'a>(fields: &mut impl Iterator<Item = &'a str>) -> Option<Self> {
         fields.next().filter(|field| *field == "quorra")?;

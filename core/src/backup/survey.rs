@@ -7,6 +7,7 @@
 //! The *label* file of a series names its branch. A *heartbeat* is a file in which a leader records that the
 //! series was complete at some time.
 
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -34,6 +35,8 @@ pub(crate) struct Survey {
     pub(crate) parent: Extent,
     /// Whether any history's newest piece is encrypted.
     pub(crate) is_encrypted: bool,
+    /// All series in the target, of any history.
+    pub(crate) existing: BTreeSet<Series>,
 }
 
 /// The newest series of a branch that may be the leader's own.
@@ -107,7 +110,7 @@ pub(super) fn survey(
     let candidates = newest.map(|group| candidate(store, &keys, &catalog, group));
     let mut candidates: Vec<_> = candidates.collect::<Result<_, _>>()?;
     candidates.sort_by_key(|candidate| candidate.extent);
-    Ok(Survey { keys, candidates, parent, is_encrypted })
+    Ok(Survey { keys, candidates, parent, is_encrypted, existing: catalog.all_series() })
 }
 
 fn last_key(catalog: &Catalog, group: &Group) -> Option<KeyId> {

@@ -128,6 +128,12 @@ impl Fleet {
         self.backups.iter_mut().for_each(|it| it.target(0).rejects_fulls = rejects);
     }
 
+    /// How many series have a backup file in the first target.
+    pub(crate) fn backup_series_count(&self) -> usize {
+        let target = self.backups.as_ref().and_then(|it| it.targets.get(&0));
+        target.map_or(0, |it| it.catalog().series().count())
+    }
+
     /// The newest full backup in the first target.
     pub(crate) fn newest_full_backup(&mut self) -> Option<&mut Object> {
         let objects = self.backups.as_mut()?.target(0).objects.iter_mut();

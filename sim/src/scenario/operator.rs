@@ -82,6 +82,12 @@ impl Scenario {
         self.world.fleet.reject_full_backups(rejects);
     }
 
+    /// How many series (chains of backup files without gaps) the target holds.
+    #[must_use]
+    pub fn backup_series_count(&self) -> usize {
+        self.world.fleet.backup_series_count()
+    }
+
     /// When the newest full backup was stored.
     pub fn full_backup_time(&mut self) -> Option<Duration> {
         self.world.fleet.newest_full_backup().map(|it| Duration::from_nanos(it.created))

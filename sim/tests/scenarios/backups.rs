@@ -78,6 +78,21 @@ fn a_damaged_full_backup_is_replaced_once_while_the_clock_stands_still() {
 }
 
 #[test]
+fn a_new_series_gets_its_own_name_while_the_clock_stands_still() {
+    let mut s = Scenario::new(1);
+    s.set_backup_schedule(seconds(3_600), seconds(3_600));
+    s.freeze_clock(0);
+    s.start_all();
+    s.wait(seconds(10));
+    s.put(0, "key", "value");
+    s.wait(seconds(10));
+    assert_eq!(s.backup_series_count(), 1);
+    // Without its only full backup, the series cannot be continued.
+    s.damage_full_backup();
+    s.until("a second series begins", |s| s.backup_series_count() == 2);
+}
+
+#[test]
 fn a_damaged_full_backup_after_the_end_of_the_log_is_replaced() {
     let mut s = Scenario::new(3);
     s.set_backup_schedule(seconds(3_600), seconds(3_600));

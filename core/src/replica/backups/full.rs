@@ -3,6 +3,7 @@
 //! A full backup is a copy of a checkpoint (a Raft snapshot on disk). A *series* starts with a full backup,
 //! and continues with log uploads without gaps.
 
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 
 use super::context::Context;
@@ -89,10 +90,12 @@ impl FullUpload {
         Some(moment.now.wall)
     }
 
-    /// Starts or continues a full backup. Without a `series`, the backup begins a new one.
+    /// Starts or continues a full backup. Without a `series`, the backup begins one that is not among the
+    /// `existing` ones.
     pub(super) fn advance(
         &mut self,
         series: Option<Series>,
+        existing: &BTreeSet<Series>,
         (label, key): (Label, Option<KeyId>),
         context: &mut Context<'_>,
     ) {
@@ -109,7 +112,7 @@ impl FullUpload {
             if self.due > self.since {
                 self.skips_until = self.since + idle_time.min(IDLE_TIME_MAX);
             }
-            let new = Series { begun: now.wall, cluster: context.state.membership().cluster };
+            let new = Series::unused(context.state.membership().cluster, now.wall, existing);
             let (label, series) = (series.is_none().then_some(label), series.unwrap_or(new));
             let order = FullOrder { series, taken: moment.now.wall, label, attempted: None };
             self.stage = Stage::Waiting(context.applied, order, None);

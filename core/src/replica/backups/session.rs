@@ -5,6 +5,7 @@
 //! that one cluster has written. The *upkeep* verifies stored files and deletes expired ones.
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -51,6 +52,8 @@ struct Uploads {
     full: FullUpload,
     /// The series that retention works on until a new one has begun.
     former: Option<Series>,
+    /// The series that the takeover found, and those that this leader has given up since.
+    existing: BTreeSet<Series>,
     stall: StallTimer,
     /// The series is known to have its label.
     is_labelled: bool,
@@ -61,6 +64,7 @@ struct Uploads {
 impl Uploads {
     fn begin_series(&mut self) {
         self.former = self.log.as_ref().map(|log| log.series).or(self.former);
+        self.existing.extend(self.former);
         (self.log, self.full) = (None, FullUpload::new(Instant(0)));
     }
 }
@@ -186,7 +190,7 @@ impl Session {
         let series = uploads.log.as_ref().map(|log| log.series);
         let skipped = uploads.full.skip(self.upkeep.intact_latest(), context);
         self.status.last_full = skipped.or(self.status.last_full);
-        uploads.full.advance(series, (uploads.label, uploads.key), context);
+        uploads.full.advance(series, &uploads.existing, (uploads.label, uploads.key), context);
         uploads.log.iter_mut().for_each(|log| log.facts.append(&mut uploads.facts));
         let event = uploads.log.as_mut().and_then(|log| log.advance(clock, context));
         self.on_log_event(event, context);
@@ -231,7 +235,7 @@ impl Session {
     }
 
     fn start(&mut self, start: Start, context: &Context<'_>) {
-        let Start { label, key, tip, former, needs_full, has_vanished, facts } = start;
+        let Start { label, key, tip, former, existing, needs_full, has_vanished, facts } = start;
         (self.failures, self.upkeep) = (0, Upkeep::default());
         self.upkeep.uptime_at_contact = self.leadership.extent(context).uptime;
         (self.status.log_failure, self.status.full_failure) = (None, None);
@@ -257,6 +261,7 @@ impl Session {
             log,
             full: FullUpload::new(due),
             former,
+            existing,
             stall: StallTimer::default(),
             is_labelled: false,
             facts,

@@ -6,6 +6,7 @@
 //! history has one *branch*, or several if its log has diverged, as after a start from an old copy of a disk.
 //! A *candidate* is the newest series of a branch, as found by listing the target (the *survey*).
 
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -26,6 +27,8 @@ pub(super) struct Start {
     pub(super) tip: Option<(Point, Piece)>,
     /// The series of the branch that reaches furthest, even if it cannot be continued.
     pub(super) former: Option<Series>,
+    /// The series in the target. A new one must have another name.
+    pub(super) existing: BTreeSet<Series>,
     /// A full backup is due at once, because no series can be continued or the encryption key has changed.
     pub(super) needs_full: bool,
     /// The cluster is known to have backed up to this target, but those files are gone.
@@ -121,7 +124,7 @@ impl Takeover {
     /// # Errors
     /// If the member's key is not the backup's.
     pub(super) fn finish(&self, term: Term, context: &Context<'_>) -> Result<Start, String> {
-        let Survey { keys, candidates, parent, is_encrypted } = &self.survey;
+        let Survey { keys, candidates, parent, is_encrypted, existing } = &self.survey;
         let record = context.record().filter(|it| it.branch.history == context.history().id);
         let recorded = record.map(|record| record.branch);
         let labels = || candidates.iter().filter_map(|candidate| candidate.label);
@@ -173,6 +176,7 @@ impl Takeover {
             key: keys.current,
             tip,
             former: former.map(|own| own.series),
+            existing: existing.clone(),
             needs_full: own.is_none_or(|own| own.key != keys.current)
                 || own.is_some_and(|own| own.may_lack_full_with_key)
                 || tip.is_none_or(|(_, full)| full.is_encrypted != keys.current.is_some()),
