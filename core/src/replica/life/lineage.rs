@@ -83,8 +83,10 @@ impl Replica {
         // would refuse to talk to this member.
         let is_inherited =
             self.levels.is_upgraded() && (!self.state().is_unused() || self.has_unapplied_writes());
+        // Versions before 0.3.0, which `limit_level` imitates, encode nothing in the key.
+        let is_old = self.levels.supported() < Level::Three;
         match self.beginning {
-            Beginning::Known(Foundation::EMPTY) if is_inherited => random,
+            Beginning::Known(Foundation::EMPTY) if is_inherited || is_old => random,
             Beginning::Known(foundation) => Root::stamp(&random, foundation, self.raft.term()),
             Beginning::OlderVersion | Beginning::Received(_) | Beginning::Unknown => random,
         }
