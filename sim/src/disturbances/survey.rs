@@ -67,10 +67,14 @@ pub(crate) fn survey(world: &mut impl World) {
         }
         let progress = &mut all.of(seat).progress;
         progress.lag_cause.into_iter().for_each(|cause| causes.add_if(cause, is_behind));
+        // A member without a leader has not shown that it has caught up: the peers that are ahead of it may
+        // be down.
+        let is_leaderless = member.replica.is_some_and(|it| it.raft().leader().is_none());
+        let pending = progress.lag_cause.filter(|_| is_leaderless);
         progress.lag_cause = match DELAYS.iter().any(|it| *it != Cause::Weather && causes.has(*it))
         {
             true => Some(Cause::CatchingUp),
-            false => causes.has(Cause::Weather).then_some(Cause::Weather),
+            false => pending.or(causes.has(Cause::Weather).then_some(Cause::Weather)),
         };
         causes.add_if(Cause::Start, is_new);
         causes.iter().for_each(|cause| all.note(stage.now, cause, seat));
