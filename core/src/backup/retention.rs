@@ -272,6 +272,16 @@ impl Planner<'_> {
         lost.iter().filter(|full| !due.contains(full)).map(Note::keeping).collect()
     }
 
+    /// The floor of the current series, if the leader that began it stopped before it had stored one. Without
+    /// a floor, the loss of the first full backup can go unnoticed. None if a floor could hide a loss.
+    fn missing_floor(&self, series: Series) -> Option<Index> {
+        let is_missing = series == self.current && self.catalog.floor(series).is_none();
+        if !is_missing || !self.catalog.losses_until(series, self.stored_until).is_empty() {
+            return None;
+        }
+        self.catalog.spans(series).last().map(|span| span.first.end.index)
+    }
+
     /// Adds to `plan` which pieces of `series` stay and which are deleted.
     ///
     /// `base` is the full backup that the window starts with, or None if none is old enough yet. An
@@ -304,7 +314,8 @@ impl Planner<'_> {
             plan.kept.extend(ages.first_of_each(&intact, HOUR));
             plan.kept.extend(intact.last().into_iter().chain(&failed));
         }
-        if let Some(floor) = floor.filter(|_| floor > catalog.floor(series) && end > Index(0)) {
+        let noted = floor.or_else(|| self.missing_floor(series));
+        if let Some(floor) = noted.filter(|_| noted > catalog.floor(series) && end > Index(0)) {
             plan.floors.push(Note { series, fact: Fact::Floor(floor) });
         }
         let floor = floor.unwrap_or_default();

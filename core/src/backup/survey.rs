@@ -173,7 +173,12 @@ pub(super) fn probe(
     if expected.is_none() && store.files() == Err(Fault::Missing) {
         return Ok(());
     }
-    let shows = |files| expected.is_none_or(|it| has_stored(&Catalog::of_listing(&files), it));
+    let shows = |files| {
+        let catalog = Catalog::of_listing(&files);
+        // The branch alone is not enough: the cluster that this one was copied from may write to it here.
+        let has_series = series.is_none_or(|it| catalog.all_series().contains(&it));
+        expected.is_none_or(|it| has_series && has_stored(&catalog, it))
+    };
     // Try to avoid a full listing: the label (`SERIES-history-…`) and the heartbeats (`SERIES-heartbeat-…`)
     // are few, and usually show the leader's progress. The prefix `h` matches both.
     let notes = series.and_then(|series| store.files_with_prefix(&format!("{series}-h")).ok());

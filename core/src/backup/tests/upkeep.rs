@@ -217,3 +217,30 @@ fn a_new_leader_continues_the_log_from_the_first_full_backup_if_the_floor_was_ne
     let tip = target.catalog().tip_of(target.series);
     assert_eq!(tip.map(|piece| piece.end.index), Some(Index(8)));
 }
+
+#[test]
+fn an_audit_stores_a_missing_floor_unless_that_would_hide_a_loss() {
+    for (loses_first_full, floor) in [(false, Some(Index(8))), (true, None)] {
+        let mut target = Target::labelled(1, 8);
+        target.log(3);
+        target.log(2);
+        target.full();
+        let is_lost = |name: &str| loses_first_full && name.contains("-full-000000000008-");
+        target.files.retain(|name, _| !name.contains("-floor-") && !is_lost(name));
+        let found = target.audit(keeping(100, 0, 0));
+        assert_eq!(target.catalog().floor(target.series), floor);
+        assert_eq!(found.losses.is_empty(), !loses_first_full, "{:?}", found.losses);
+    }
+}
+
+#[test]
+fn a_follower_must_find_the_leaders_series_and_not_only_its_branch() {
+    let mut target = Target::labelled(1, 8);
+    let (branch, stored) = (target.label.branch, target.series);
+    let expected = Some((branch, target.catalog().extent(stored)));
+    let elsewhere = Series { begun: hours(100), ..stored };
+    for (series, is_ready) in [(Some(stored), true), (None, true), (Some(elsewhere), false)] {
+        let verdict = survey::probe(&mut target, crate::identity::MemberId(1), expected, series);
+        assert_eq!(verdict.is_ok(), is_ready, "{series:?}: {verdict:?}");
+    }
+}
