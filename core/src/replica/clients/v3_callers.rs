@@ -371,9 +371,12 @@ impl Replica {
         effects: &mut Effects,
     ) {
         let name = core::str::from_utf8(name).unwrap_or_default();
-        // The password may have been changed while it was checked.
-        let known = self.machine.state().v3_auth().user(name);
-        let known = known.filter(|user| right && user.hash.as_ref() == Some(hash));
+        // The password may have been changed while it was checked, or authentication disabled.
+        let auth = self.machine.state().v3_auth();
+        let known = auth.user(name).filter(|user| right && user.hash.as_ref() == Some(hash));
+        if known.is_none() && !auth.is_enabled() {
+            return self.deny(id, Refusal::NotEnabled, effects);
+        }
         if wanted == Wanted::Permission && known.is_some() {
             return self.reply(id, Ok(Response::Done), effects);
         }
