@@ -81,12 +81,12 @@ impl Replica {
         // An initial member that starts late may lead a cluster that an older version has already used. Its
         // key must not claim a new, empty history, or the upgraded members that have not received the key yet
         // would refuse to talk to this member.
+        // A member that imitates an older version (see `limit_level`) counts as one.
+        let has_old_version = self.levels.is_upgraded() || self.levels.supported() < Level::Three;
         let is_inherited =
-            self.levels.is_upgraded() && (!self.state().is_unused() || self.has_unapplied_writes());
-        // Versions before 0.3.0, which `limit_level` imitates, encode nothing in the key.
-        let is_old = self.levels.supported() < Level::Three;
+            has_old_version && (!self.state().is_unused() || self.has_unapplied_writes());
         match self.beginning {
-            Beginning::Known(Foundation::EMPTY) if is_inherited || is_old => random,
+            Beginning::Known(Foundation::EMPTY) if is_inherited => random,
             Beginning::Known(foundation) => Root::stamp(&random, foundation, self.raft.term()),
             Beginning::OlderVersion | Beginning::Received(_) | Beginning::Unknown => random,
         }
