@@ -175,7 +175,8 @@ impl Follower {
     ) -> Result<(), &'static str> {
         let leader = self.leader.ok_or("an append request arrived without a known leader")?;
         let mut last = entries.last().map_or(prev.index, |entry| entry.index);
-        let conflict = state.log.first_conflict(prev, &entries);
+        let trusted = state.trusted();
+        let conflict = state.log.first_conflict(prev, &entries, trusted);
         if let Some(index) = conflict.filter(|conflict| *conflict <= state.commit_index)
             && index <= leader_commit
             && state.configuration.contains(leader)
@@ -189,7 +190,8 @@ impl Follower {
                 "its log conflicts with entries that it sent earlier or that are committed",
             );
         }
-        if prev.index > state.commit_index && state.log.term(prev.index) != Some(prev.term) {
+        let matches = prev.index <= trusted && state.log.term(prev.index) == Some(prev.term);
+        if prev.index > state.commit_index && !matches {
             self.reject(state, leader, prev, out);
             return Ok(());
         }
@@ -209,7 +211,7 @@ impl Follower {
             last = prev.index;
         }
         state.remember_last();
-        if let Some(kept) = state.log.merge(entries, state.commit_index) {
+        if let Some(kept) = state.log.merge(entries, state.commit_index, trusted) {
             assert!(kept >= state.verified, "what the leader sent before is not replaced");
             state.writes.truncated(kept);
         }
@@ -224,7 +226,7 @@ impl Follower {
     /// Rejects an append, with a hint of the last index at which the logs may match.
     fn reject(&self, state: &mut Common, leader: MemberId, prev: Position, out: &mut Output) {
         let agreement = state.log.agreement(prev.index, prev.term, state.commit_index);
-        let hint_index = agreement.min(prev.index.previous());
+        let hint_index = agreement.min(prev.index.previous()).min(state.trusted());
         let rejected = Message::Rejected {
             term: state.term(),
             prev_index: prev.index,

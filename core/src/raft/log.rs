@@ -157,13 +157,24 @@ impl Log {
         Index(self.before.0 + places).max(floor)
     }
 
-    /// The first index at which an append's `prev` or `entries` has a different term than this log.
-    pub(super) fn first_conflict(&self, prev: Position, entries: &[Entry]) -> Option<Index> {
-        let differs = |index, term| self.term(index).is_some_and(|present| present != term);
-        if differs(prev.index, prev.term) {
+    /// Whether this log has another entry at the same index. Up to `trusted`, equal terms prove that the
+    /// entries are equal (Raft paper, 5.3). Later ones are compared in full.
+    fn conflicts_with(&self, entry: &Entry, trusted: Index) -> bool {
+        self.term(entry.index).is_some_and(|term| term != entry.term)
+            || entry.index > trusted && self.entry(entry.index).is_some_and(|own| own != entry)
+    }
+
+    /// The first index at which an append's `prev` or `entries` conflicts with this log.
+    pub(super) fn first_conflict(
+        &self,
+        prev: Position,
+        entries: &[Entry],
+        trusted: Index,
+    ) -> Option<Index> {
+        if self.term(prev.index).is_some_and(|term| term != prev.term) {
             return Some(prev.index);
         }
-        entries.iter().find(|entry| differs(entry.index, entry.term)).map(|entry| entry.index)
+        entries.iter().find(|entry| self.conflicts_with(entry, trusted)).map(|entry| entry.index)
     }
 
     /// Appends an entry.
@@ -180,13 +191,18 @@ impl Log {
 
     /// Merges a leader's entries, which follow an entry that is known to match.
     ///
-    /// An existing entry with the same index and a different term is removed, along with all later ones
-    /// (Raft paper, 5.3). If the log was truncated, returns the last index that was kept.
-    pub(super) fn merge(&mut self, entries: Vec<Entry>, committed: Index) -> Option<Index> {
+    /// An existing entry that conflicts with one of them is removed, along with all later ones (Raft paper,
+    /// 5.3). If the log was truncated, returns the last index that was kept.
+    pub(super) fn merge(
+        &mut self,
+        entries: Vec<Entry>,
+        committed: Index,
+        trusted: Index,
+    ) -> Option<Index> {
         let mut kept = None;
         for entry in entries {
             match self.term(entry.index) {
-                Some(term) if term == entry.term => {}
+                Some(_) if !self.conflicts_with(&entry, trusted) => {}
                 Some(_) => {
                     assert!(entry.index > committed, "committed entries are never replaced");
                     assert!(kept.is_none(), "entries behind a conflict are new");
@@ -289,6 +305,24 @@ impl Log {
 mod tests {
     use super::*;
     use bytes::Bytes;
+
+    #[test]
+    fn an_untrusted_entry_is_replaced_if_only_its_payload_differs() {
+        let entry = |index, payload: &'static str| {
+            Entry::new(Term(2), Index(index), EntryKind::Command, Bytes::from(payload))
+        };
+        let theirs = [entry(1, "same"), entry(2, "theirs")];
+        for (trusted, conflict, last) in [(3, None, 3), (0, Some(Index(2)), 2)] {
+            let mut log = Log::new(Position::default(), Vec::new(), Position::default(), Index(0));
+            for own in [entry(1, "same"), entry(2, "own"), entry(3, "own")] {
+                log.push(own);
+            }
+            assert_eq!(log.first_conflict(Position::default(), &theirs, Index(trusted)), conflict);
+            let kept = log.merge(theirs.to_vec(), Index(0), Index(trusted));
+            assert_eq!((kept, log.last().index), (conflict.map(Index::previous), Index(last)));
+            assert_eq!(log.entry(Index(2)) == Some(&theirs[1]), conflict.is_some());
+        }
+    }
 
     /// Freeing all entries of a checkpoint at once takes tens of milliseconds if there are many.
     #[test]

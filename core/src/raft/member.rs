@@ -501,6 +501,14 @@ impl Raft {
         self.state.is_loading = is_loading;
     }
 
+    /// While this is set, a follower has the leader resend its uncommitted entries, and compares them in full.
+    ///
+    /// Raft identifies an entry by its index and term, because a term has one leader. That does not hold for
+    /// a log that may come from another bootstrap of the same members, which counts its terms from 1 again.
+    pub(crate) fn set_distrusts_terms(&mut self, distrusts_terms: bool) {
+        self.state.distrusts_terms = distrusts_terms;
+    }
+
     /// Lifts the fence without a snapshot, because this member's state has proved correct.
     pub fn lift_fence(&mut self) {
         self.state.fenced_at = None;

@@ -55,6 +55,8 @@ pub(super) struct Common {
     pub(super) fenced_at: Option<Index>,
     /// See [`Raft::set_loading`](super::Raft::set_loading).
     pub(super) is_loading: bool,
+    /// See [`Raft::set_distrusts_terms`](super::Raft::set_distrusts_terms).
+    pub(super) distrusts_terms: bool,
     /// When this member last let the term jump by more than `TERM_STEP_MAX`.
     pub(super) leapt_at: Option<Instant>,
     /// See [`Raft::campaign_only_after`](super::Raft::campaign_only_after).
@@ -101,6 +103,7 @@ impl Common {
             newest: if Bug::ForgottenEntries.is_planted() { last } else { newest.max(last) },
             fenced_at: None,
             is_loading: false,
+            distrusts_terms: false,
             leapt_at: None,
             campaigns_after: None,
             is_overruled: false,
@@ -208,6 +211,11 @@ impl Common {
     pub(super) fn claim(&mut self, to: MemberId, message: Message, needs: Needs, out: &mut Output) {
         assert!(needs.hard_state.term == self.term(), "a claim is made in the present term");
         self.claims.make(to, message, needs, &self.writes, out);
+    }
+
+    /// Up to this index, an entry with the same term as the leader's is the same entry.
+    pub(super) fn trusted(&self) -> Index {
+        if self.distrusts_terms { self.verified } else { Index(u64::MAX) }
     }
 
     /// Raises the commit index to `index`. It never decreases.

@@ -450,6 +450,7 @@ impl Replica {
                     && *term >= self.raft.term()
                 {
                     self.clock.on_entries(self.now.monotonic, entries, *term);
+                    self.raft.set_distrusts_terms(self.may_have_foreign_entries());
                 }
                 self.raft.step(self.now.monotonic, from, message, &mut self.out);
             }

@@ -92,6 +92,18 @@ impl Replica {
         }
     }
 
+    /// Whether this member's uncommitted entries may belong to another history than the leader's.
+    ///
+    /// Wiped members that bootstrap again can elect a leader before they hear from a member with the old
+    /// data, and without a cluster key the handshake lets them talk. Commands are unique, so the doubt ends
+    /// with the first one that is applied.
+    pub(in crate::replica) fn may_have_foreign_entries(&self) -> bool {
+        let state = self.state();
+        state.cluster_key().is_none()
+            && (state.is_unused() || self.standing().is_restored())
+            && state.membership().members.keys().all(|id| state.published_in(*id).is_none())
+    }
+
     fn is_upgrading(&self) -> bool {
         self.state().level() < Level::Three && self.levels.supported() >= Level::Three
     }
