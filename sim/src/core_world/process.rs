@@ -2,7 +2,7 @@
 //! does, and can crash between any two effects.
 
 use quorra_core::identity::MemberId;
-use quorra_core::replica::{Effects, Input, Message};
+use quorra_core::replica::{Effects, Input, Message, Replica};
 
 use super::CoreWorld;
 use super::event::Event;
@@ -140,7 +140,11 @@ impl CoreWorld {
         }
         inputs.extend(inbox.clients);
         inputs.push(Input::Flush);
-        let told_by: Vec<MemberId> = inputs.iter().filter_map(tells_time).collect();
+        // A member ignores the reports of peers that it does not list, and the list may change in this turn.
+        let lists =
+            |replica: &Replica, id: &MemberId| replica.membership().members.contains_key(id);
+        let senders = inputs.iter().filter_map(tells_time);
+        let told_by: Vec<MemberId> = senders.filter(|it| lists(&process.replica, it)).collect();
         let mut effects = Effects::new();
         let before = (process.replica.raft().hard_state(), process.replica.raft().last());
         let newest = self.consensus.ledger().keys().next_back().copied().unwrap_or_default();
@@ -161,10 +165,7 @@ impl CoreWorld {
             let patience = self.swarm.knobs.election_timeout * 2;
             process.leases.check_overdue(seat, &process.replica, patience)?;
         }
-        let tells_time = told_by.iter().any(|by| {
-            let members = &process.replica.membership().members;
-            members.contains_key(by)
-        });
+        let tells_time = told_by.iter().any(|it| lists(&process.replica, it));
         let after = (process.replica.raft().hard_state(), process.replica.raft().last());
         process.votes = before.0 != after.0 && before.1 == after.1;
         let is_older = after.1 < before.1;

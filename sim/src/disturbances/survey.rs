@@ -22,6 +22,8 @@ const INTERVAL: u64 = 50 * MILLISECOND;
 /// The highest disk latency and network delay that still count as fast.
 const FAST_SYNC: Duration = Duration::from_millis(2);
 const FAST_DELAY: Duration = Duration::from_millis(10);
+/// From this many entries on, the lag of a follower with a tiny replication window counts as a disturbance.
+const THROTTLED_LAG: u64 = 10;
 /// More than any request adds to the store.
 const REQUEST_BYTES: u64 = 110_000;
 /// The longest time from the cause of an alarm to its entry in the log.
@@ -50,9 +52,13 @@ pub(crate) fn survey(world: &mut impl World) {
     for seat in 0..world.replicas().count() {
         let mut causes = world.stage().disturbances.of(seat).lasting;
         world.add_causes(seat, &mut causes);
-        let (is_behind, is_outsider) = compare_with_peers(world, seat);
+        let (lag, is_outsider) = compare_with_peers(world, seat);
         let (stage, member) = world.at(seat);
         add_environment(&stage, seat, &member, &mut causes);
+        // With one append in flight, a follower gets only one batch per fsync and round trip.
+        let is_throttled =
+            stage.swarm.knobs.inflight_messages_max == 1 && causes.has(Cause::Latency);
+        causes.add_if(Cause::Weather, is_throttled && lag >= THROTTLED_LAG);
         let all = stage.disturbances;
         if let Some(replica) = member.replica {
             add_state(replica, &mut causes);
@@ -66,7 +72,7 @@ pub(crate) fn survey(world: &mut impl World) {
             all.of(seat).led_until = Some(stage.now);
         }
         let progress = &mut all.of(seat).progress;
-        progress.lag_cause.into_iter().for_each(|cause| causes.add_if(cause, is_behind));
+        progress.lag_cause.into_iter().for_each(|cause| causes.add_if(cause, lag > 0));
         // A member without a leader has not shown that it has caught up: the peers that are ahead of it may
         // be down.
         let is_leaderless = member.replica.is_some_and(|it| it.raft().leader().is_none());
@@ -83,17 +89,17 @@ pub(crate) fn survey(world: &mut impl World) {
     stage.disturbances.surveyed_at = stage.now;
 }
 
-/// Whether a member lacks entries that a peer has committed, and whether it is outside its cluster.
-fn compare_with_peers(world: &impl World, seat: usize) -> (bool, bool) {
-    let Some((_, Some(own))) = world.replicas().nth(seat) else { return (false, false) };
+/// How many entries that a peer has committed this member has not applied, and whether it is outside its cluster.
+fn compare_with_peers(world: &impl World, seat: usize) -> (u64, bool) {
+    let Some((_, Some(own))) = world.replicas().nth(seat) else { return (0, false) };
     let running = world.replicas().filter_map(|(_, replica)| replica);
-    let (applied, mut is_behind, mut is_outsider) =
-        (own.status().applied_index, false, own.member().is_none());
+    let (applied, mut lag, mut is_outsider) =
+        (own.status().applied_index, 0, own.member().is_none());
     for peer in running.filter(|it| it.membership().cluster == own.membership().cluster) {
-        is_behind |= peer.raft().commit_index() > applied;
+        lag = peer.raft().commit_index().0.saturating_sub(applied.0).max(lag);
         is_outsider |= peer.membership().removed.contains(&own.id());
     }
-    (is_behind, is_outsider)
+    (lag, is_outsider)
 }
 
 fn add_environment(stage: &Stage<'_>, seat: usize, member: &Seat<'_>, causes: &mut Causes) {

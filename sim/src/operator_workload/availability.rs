@@ -38,6 +38,9 @@ pub(super) struct Availability {
     excused_until: [u64; MACHINES],
     /// When each machine was last seen running, with its history and its member.
     last_seen: [Option<(u64, HistoryId, MemberId)>; MACHINES],
+    /// How many writes each running member had at the last check. It may have paused with that count, and
+    /// then applied the writes that were in flight.
+    writes: [Option<u64>; MACHINES],
     next_check: u64,
 }
 
@@ -74,6 +77,7 @@ impl OperatorWorld {
                 let peers = self.side_of(at).map(|(it, _)| it).chain([at]);
                 let until = peers.map(|it| self.availability.excused_until[it]).max();
                 self.availability.excused_until[at] = until.unwrap_or(0);
+                self.availability.writes[at] = None;
                 continue;
             };
             let replica = process.host.replica();
@@ -96,6 +100,7 @@ impl OperatorWorld {
                 let until = &mut self.availability.excused_until[at];
                 *until = (now + AFTERMATH - PEER_TIMEOUT).max(*until);
             }
+            self.availability.writes[at] = Some(replica.key_writes());
             let is_replaced = self.has_overruled
                 || self
                     .availability
@@ -152,8 +157,8 @@ impl OperatorWorld {
             return began_empty(ours) && ours.state().is_unused() && theirs.holds_keys();
         }
         let list = theirs.membership();
-        let has_more =
-            began_empty(ours) && began_empty(theirs) && theirs.key_writes() > ours.key_writes();
+        let writes = ours.key_writes().min(self.availability.writes[at].unwrap_or(u64::MAX));
+        let has_more = began_empty(ours) && began_empty(theirs) && theirs.key_writes() > writes;
         let histories = self.services[at].history.zip(self.services[rival].history);
         let is_forced_peer = ours.state().cluster_key() == theirs.state().cluster_key()
             && ours.membership().members.contains_key(&theirs.id())
