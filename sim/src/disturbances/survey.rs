@@ -80,7 +80,7 @@ pub(crate) fn survey(world: &mut impl World) {
         progress.lag_cause = match DELAYS.iter().any(|it| *it != Cause::Weather && causes.has(*it))
         {
             true => Some(Cause::CatchingUp),
-            false => pending.or(causes.has(Cause::Weather).then_some(Cause::Weather)),
+            false => pending.or_else(|| causes.has(Cause::Weather).then_some(Cause::Weather)),
         };
         causes.add_if(Cause::Start, is_new);
         causes.iter().for_each(|cause| all.note(stage.now, cause, seat));
@@ -89,7 +89,7 @@ pub(crate) fn survey(world: &mut impl World) {
     stage.disturbances.surveyed_at = stage.now;
 }
 
-/// How many entries that a peer has committed this member has not applied, and whether it is outside its cluster.
+/// By how many entries a member trails its peers' commit index, and whether it is outside its cluster.
 fn compare_with_peers(world: &impl World, seat: usize) -> (u64, bool) {
     let Some((_, Some(own))) = world.replicas().nth(seat) else { return (0, false) };
     let running = world.replicas().filter_map(|(_, replica)| replica);

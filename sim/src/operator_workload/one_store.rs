@@ -176,9 +176,10 @@ impl OperatorWorld {
             || self.fleet.swarm.knobs.has_peer_secret
             || believes_callers;
         // The key of a cluster that the previous version has begun may not record that it began empty.
-        let may_be_unknown = self.deployment.begins_with_previous_version;
-        let has_more = !ours.standing().is_restored()
-            && !(may_be_unknown && ours.standing().foundation().is_none())
+        let is_known =
+            !self.deployment.begins_with_previous_version || ours.standing().foundation().is_some();
+        let has_more = is_known
+            && !ours.standing().is_restored()
             && !theirs.standing().is_restored()
             && self.ledger.writes_held(winner) > self.ledger.writes_held(loser) + 1;
         let is_counted = ours.membership().cluster == theirs.membership().cluster
