@@ -279,7 +279,13 @@ impl Planner<'_> {
         if !is_missing || !self.catalog.losses_until(series, self.stored_until).is_empty() {
             return None;
         }
-        self.catalog.spans(series).last().map(|span| span.first.end.index)
+        // The leader may still have to upload the log that leads up to the last span.
+        let uploaded = self.catalog.tip_of(series)?.end.index;
+        self.catalog
+            .spans(series)
+            .last()
+            .map(|span| span.first.end.index)
+            .filter(|it| *it <= uploaded)
     }
 
     /// Adds to `plan` which pieces of `series` stay and which are deleted.

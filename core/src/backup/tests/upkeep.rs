@@ -234,6 +234,16 @@ fn an_audit_stores_a_missing_floor_unless_that_would_hide_a_loss() {
 }
 
 #[test]
+fn an_audit_stores_no_floor_beyond_log_that_is_still_to_be_uploaded() {
+    let mut target = Target::labelled(1, 8);
+    let unsent = target.log(3);
+    target.full();
+    target.files.retain(|name, _| *name != unsent && !name.contains("-floor-"));
+    target.audit(keeping(100, 0, 0));
+    assert_eq!(target.catalog().floor(target.series), None);
+}
+
+#[test]
 fn a_follower_must_find_the_leaders_series_and_not_only_its_branch() {
     let mut target = Target::labelled(1, 8);
     let (branch, stored) = (target.label.branch, target.series);
