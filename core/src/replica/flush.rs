@@ -13,6 +13,7 @@ impl Replica {
         if self.stopped {
             return;
         }
+        self.log_key(effects);
         self.propose_parked(effects);
         self.send_lease_questions(effects);
         if self.reads.has_gathered()
@@ -28,6 +29,7 @@ impl Replica {
         self.drain_raft(effects);
         self.apply(effects);
         self.proposals.writes.reclaim(self.machine.applied().term);
+        self.log_key(effects);
         self.propose_parked(effects);
         self.reply_to_dropped_writes(effects);
         self.advance_upgrade(effects);

@@ -87,6 +87,7 @@ use importer::{Importer, SourceReads};
 use life::cluster_clock::ClusterClock;
 use life::compactor::Compactor;
 use life::ending::Farewells;
+use life::first_key::KeyMaterial;
 use life::learners::Promoter;
 use life::lineage::Beginning;
 use life::origin::Life;
@@ -135,6 +136,7 @@ pub struct Replica {
     /// command that the member proposed in one of them.
     life: Option<Life>,
     beginning: Beginning,
+    key_material: KeyMaterial,
     repair: Option<Repair>,
     clock: ClusterClock,
     reports: Reports,
@@ -207,6 +209,7 @@ impl Replica {
             compactor: Compactor::new(options.auto_compaction, now.monotonic),
             life,
             beginning: parts.beginning,
+            key_material: KeyMaterial::NotSupplied,
             repair,
             clock,
             reports: Reports::default(),
@@ -328,10 +331,14 @@ impl Replica {
         }
     }
 
-    /// Whether this member leads, has applied all earlier terms, and is not frozen.
+    /// Whether this member leads, has applied all earlier terms, and is neither frozen nor waiting for the
+    /// cluster key.
     fn makes_periodic_proposals(&self) -> bool {
         let leads = self.raft.role() == RoleName::Leader;
-        leads && self.machine.applied().term == self.raft.term() && !self.is_frozen
+        leads
+            && self.machine.applied().term == self.raft.term()
+            && !self.is_frozen
+            && !self.awaits_key()
     }
 
     fn has_work(&self) -> bool {

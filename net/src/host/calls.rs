@@ -312,7 +312,7 @@ impl Host {
             }
             Some(Owner::Key) => {
                 self.owners.swap_remove(&request);
-                self.on_key_reply(now, reply);
+                self.on_key_reply(reply);
             }
             Some(Owner::Call(id, stream)) => self.on_call_reply(now, request, id, stream, reply),
             Some(Owner::Identify) => self.on_identified(now, request, &reply),

@@ -1,8 +1,8 @@
 //! The cluster key, with which members authenticate each other.
 //!
-//! The first leader that finds no key generates one and replicates it through the log. The key also
-//! identifies the member's history. A *history* is one line of committed log entries, begun by a bootstrap, a
-//! restore or `--force-new-cluster`.
+//! The first leader that finds no key generates one and replicates it through the log. In a new cluster
+//! it is the first command. The key also identifies the member's history. A *history* is one line of committed
+//! log entries, begun by a bootstrap, a restore or `--force-new-cluster`.
 //!
 //! When two histories meet (a split brain), the [`Arbiter`] decides whether this member may serve clients,
 //! and this module acts on that. A *verdict* is a stored decision between two histories, and the loser has
@@ -12,7 +12,6 @@ use quorra_core::history::Standing;
 use quorra_core::identity::MemberId;
 use quorra_core::peer_key::{KEY_BYTES, PeerKey};
 use quorra_core::replica::{Reply, Request, Response};
-use quorra_core::store::command::Body;
 use quorra_core::time::Now;
 
 use super::{Action, Host, Level, Listener, Owner};
@@ -118,13 +117,14 @@ impl Host {
         }
     }
 
-    /// Passes the cluster key to the links once it is applied. A leader generates it if it is
-    /// missing, even if the operator has given a secret, because it also identifies the history.
+    /// Passes the cluster key to the links once it is applied. Until then it keeps the replica
+    /// supplied with random bytes for one, even if the operator has given a secret, because the key also
+    /// identifies the history.
     pub(super) fn look_for_key(&mut self, now: Now) {
         self.update_standing(now);
         if let Some(key) = self.replica.state().cluster_key() {
             self.links.set_key(now.monotonic, key.clone());
-        } else if !self.key_is_asked && self.replica.lacks_key() {
+        } else if !self.key_is_asked && self.replica.needs_key_material() {
             self.key_is_asked = true;
             self.ask(now, Owner::Key, Request::Secret(KEY_BYTES));
         }
@@ -157,18 +157,13 @@ impl Host {
         }
     }
 
-    /// Handles the reply to generating or proposing the key. If either failed, the next event-loop iteration
-    /// starts over.
-    pub(super) fn on_key_reply(&mut self, now: Now, reply: Reply) {
-        let drawn = match reply.outcome {
-            Ok(Response::Secret(bytes)) => {
-                PeerKey::new(&bytes).map(|it| self.replica.first_key(it))
-            }
-            _ => None,
-        };
-        match drawn {
-            Some(key) => drop(self.ask(now, Owner::Key, Request::Write(Body::ClusterKey(key)))),
-            None => self.key_is_asked = false,
+    /// Passes the random bytes to the replica. After a failure, the next event-loop iteration asks again.
+    pub(super) fn on_key_reply(&mut self, reply: Reply) {
+        self.key_is_asked = false;
+        if let Ok(Response::Secret(bytes)) = reply.outcome
+            && let Some(random) = PeerKey::new(&bytes)
+        {
+            self.replica.supply_key_material(random);
         }
     }
 }

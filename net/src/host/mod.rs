@@ -178,7 +178,8 @@ impl Host {
     /// Creates the host for a recovered replica. It publishes its name and client URLs as soon as
     /// it can.
     #[must_use]
-    pub fn new(options: Options, replica: Replica, now: Now) -> Self {
+    pub fn new(options: Options, mut replica: Replica, now: Now) -> Self {
+        replica.expect_key_material();
         let me = replica.id();
         let mut links = Links::new(me, options.incarnation, me.0 ^ options.incarnation.0);
         links.set_levels(replica.state().level(), replica.levels().supported());

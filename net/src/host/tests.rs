@@ -11,6 +11,7 @@ use quorra_core::time::{Duration, WallTime};
 use super::*;
 
 mod access;
+mod bootstrap;
 mod clients;
 mod cluster;
 mod cluster_views;

@@ -49,6 +49,8 @@ pub(crate) struct Way<'a> {
     pub(crate) shortage: Shortage,
     /// An import of an etcd cluster's data is about to begin, so no client's write may reach the log.
     pub(crate) awaits_import: bool,
+    /// This member leads a new history, whose first command must be the cluster key.
+    pub(crate) awaits_key: bool,
     /// The command was parked after it passed the admission checks, so their results may be stale.
     pub(crate) has_waited: bool,
     /// The leader understands [`Message::ForwardInTerm`].
@@ -57,6 +59,13 @@ pub(crate) struct Way<'a> {
 }
 
 impl Way<'_> {
+    /// Whether a command has to wait until the cluster key is in the log.
+    fn holds_back(&self, payload: &Bytes) -> bool {
+        self.awaits_key
+            && !Command::decode(payload.clone())
+                .is_ok_and(|it| matches!(it.body, Body::ClusterKey(_)))
+    }
+
     /// Runs the leader's checks of a membership change. They are deferred while another change is pending,
     /// because a follower may have applied the addition of a member before the leader has.
     fn refuse_change(&self, payload: &Bytes) -> Option<MembershipError> {
@@ -75,8 +84,8 @@ impl Way<'_> {
 /// A request that has failed at once, and that the caller must reply to.
 pub(crate) type Told = Option<(RequestId, Failure)>;
 
-/// The most forwarded membership changes that may wait for the previous change to be applied here.
-const CHANGES_MAX: usize = 64;
+/// The most forwarded commands that may wait here, for the cluster key or for an earlier membership change.
+const DEFERRED_MAX: usize = 64;
 
 /// A follower's command.
 pub(crate) struct Forwarded {
@@ -93,7 +102,7 @@ pub(crate) struct Proposals {
     pub(crate) writes: Writes,
     /// Writes that wait until this member can identify their client, and are still wanted.
     pub(super) unidentified: BTreeSet<RequestId>,
-    changes: VecDeque<Forwarded>,
+    deferred: VecDeque<Forwarded>,
     /// A leader that could not accept a forwarded command, and the time before which it gets no retry.
     unable: Option<(MemberId, Instant)>,
 }
@@ -104,7 +113,7 @@ impl Proposals {
         let window = options.raft.inflight_bytes_max.saturating_mul(2);
         let window = window.clamp(limits::FORWARDED_BYTES_MIN, limits::FORWARDED_BYTES_MAX);
         let writes = Writes::new(member, incarnation, window);
-        Self { writes, unidentified: BTreeSet::new(), changes: VecDeque::new(), unable: None }
+        Self { writes, unidentified: BTreeSet::new(), deferred: VecDeque::new(), unable: None }
     }
 
     /// Whether something waits to be proposed again, and this leader may take it.
@@ -112,7 +121,7 @@ impl Proposals {
         let leader = raft.leader();
         let is_unable = |(unable, until)| leader == Some(unable) && now < until;
         let has_waiting = self.writes.outbox.has_parked() && !self.writes.is_undecided(raft.term())
-            || !self.changes.is_empty();
+            || !self.deferred.is_empty();
         has_waiting && leader.is_some() && !self.unable.is_some_and(is_unable)
     }
 
@@ -157,7 +166,8 @@ impl Proposals {
         let identity = self.writes.open(None, way.now.monotonic, deadline(way.now, way.options));
         let kind = command::entry_kind(&body);
         let command = Command { identity, stamp: way.time, user: Bytes::new(), body };
-        let is_proposed = way.raft.propose(kind, command.encode()).is_ok();
+        let payload = command.encode();
+        let is_proposed = !way.holds_back(&payload) && way.raft.propose(kind, payload).is_ok();
         if !is_proposed {
             self.writes.refuse(identity.counter);
         }
@@ -189,7 +199,7 @@ impl Proposals {
         // This command must not overtake writes of an earlier term that may have to be proposed again.
         let waits = self.writes.is_undecided(way.raft.term())
             || self.writes.outbox.is_full(payload.len(), way.raft.role() == RoleName::Leader);
-        if waits && self.writes.has_client(counter) {
+        if waits && self.writes.has_client(counter) || way.holds_back(&payload) {
             self.writes.outbox.park(counter, kind, payload);
             return None;
         }
@@ -257,7 +267,7 @@ impl Proposals {
             }
             next = counter + 1;
         }
-        for forwarded in core::mem::take(&mut self.changes) {
+        for forwarded in core::mem::take(&mut self.deferred) {
             if forwarded.until > way.now.monotonic {
                 self.on_forward(forwarded, way);
             }
@@ -268,9 +278,9 @@ impl Proposals {
     /// Handles a forwarded command. A follower may apply a membership change before the leader does and
     /// forward the next one, which then waits here.
     pub(crate) fn on_forward(&mut self, forwarded: Forwarded, way: &mut Way<'_>) {
-        let can_wait = self.changes.len() < CHANGES_MAX;
+        let can_wait = self.deferred.len() < DEFERRED_MAX;
         if has_to_wait(&forwarded, can_wait, way) {
-            self.changes.push_back(forwarded);
+            self.deferred.push_back(forwarded);
         }
     }
 }
@@ -309,6 +319,8 @@ fn has_to_wait(forwarded: &Forwarded, can_wait: bool, way: &mut Way<'_>) -> bool
     drop(body);
     let failure = match failure {
         Some(failure) => failure,
+        None if way.holds_back(payload) && can_wait => return true,
+        None if way.holds_back(payload) => Failure::LeaderChanged,
         None => match way.raft.propose(kind, stamped) {
             Ok(_) => return false,
             Err(Refused::ChangePending) if can_wait => return true,

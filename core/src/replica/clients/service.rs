@@ -182,7 +182,7 @@ impl Replica {
     /// Splits the replica into its pending proposals and the context needed to propose.
     pub(crate) fn way<'a>(&'a mut self, effects: &'a mut Effects) -> (&'a mut Proposals, Way<'a>) {
         let (time, short_of_memory) = (self.keep_time(), self.short_of_memory().next());
-        let awaits_import = self.awaits_import();
+        let (awaits_import, awaits_key) = (self.awaits_import(), self.awaits_key());
         let names_term = self.raft.leader().is_some_and(|it| self.shares_level_four(it));
         let Self { now, member, options, raft, peers, proposals, machine, storage, .. } = self;
         let shortage = Shortage {
@@ -204,6 +204,7 @@ impl Replica {
             store: machine.state().v3(),
             shortage,
             awaits_import,
+            awaits_key,
             has_waited,
             names_term,
             effects,

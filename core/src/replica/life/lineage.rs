@@ -95,8 +95,8 @@ impl Replica {
     /// Whether this member's uncommitted entries may belong to another history than the leader's.
     ///
     /// Wiped members that bootstrap again can elect a leader before they hear from a member with the old
-    /// data, and without a cluster key the handshake lets them talk. Commands are unique, so the doubt ends
-    /// with the first one that is applied.
+    /// data, and without a cluster key the handshake lets them talk. The key ends the doubt. In a history
+    /// that an older version began, so does any other command, because that version may never log a key.
     pub(in crate::replica) fn may_have_foreign_entries(&self) -> bool {
         let state = self.state();
         state.cluster_key().is_none()
@@ -115,7 +115,7 @@ impl Replica {
         self.unapplied().any(|body| body.is_client_write())
     }
 
-    fn unapplied(&self) -> impl Iterator<Item = Body> {
+    pub(super) fn unapplied(&self) -> impl Iterator<Item = Body> {
         let indexes = self.machine.applied().index.0 + 1..=self.raft.last().index.0;
         let entries = indexes.filter_map(|index| self.raft.entry(Index(index)));
         let commands = entries.filter(|entry| entry.kind != EntryKind::Empty);
@@ -123,7 +123,7 @@ impl Replica {
     }
 
     /// The first cluster key among the entries that are not applied yet.
-    fn proposed_key(&self) -> Option<Root> {
+    pub(super) fn proposed_key(&self) -> Option<Root> {
         self.unapplied().find_map(|body| match body {
             Body::ClusterKey(key) => Some(Root::of(&key)),
             _ => None,

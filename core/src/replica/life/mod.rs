@@ -5,6 +5,7 @@ pub(super) mod cluster_clock;
 pub(super) mod compactor;
 mod disagreements;
 pub(super) mod ending;
+pub(super) mod first_key;
 mod joining;
 pub(super) mod learners;
 pub(super) mod levels;

@@ -15,6 +15,8 @@ pub(super) struct Node {
     /// The member is paused as by SIGSTOP, so its connections stay open.
     pub(super) is_frozen: bool,
     pub(super) sync: Duration,
+    /// How long a job takes, such as generating the cluster key.
+    pub(super) job: Duration,
     /// The latency of all messages to this member, and the additional latency of long ones.
     pub(super) latency: Duration,
     pub(super) congestion: Duration,
@@ -49,6 +51,16 @@ impl Cluster {
         peers: &[&str],
         flags: impl Fn(&mut Options, &mut replica::Options),
     ) -> Self {
+        let mut cluster = Self::unstarted(peers, flags);
+        cluster.run(cluster.nodes[0].host.replica.election_timeout() * 10);
+        cluster
+    }
+
+    /// Members at these addresses, for which no time has passed yet.
+    pub(super) fn unstarted(
+        peers: &[&str],
+        flags: impl Fn(&mut Options, &mut replica::Options),
+    ) -> Self {
         let urls: Vec<_> = peers.iter().map(|peer| format!("http://{peer}")).collect();
         let node = |place: usize| {
             let name = format!("m{place}");
@@ -64,6 +76,7 @@ impl Cluster {
                 host: Host::new(options, replica, Now::default()),
                 is_frozen: false,
                 sync: Duration::from_millis(1),
+                job: Duration::ZERO,
                 latency: Duration::ZERO,
                 congestion: Duration::ZERO,
                 clock_ahead: Duration::ZERO,
@@ -71,9 +84,7 @@ impl Cluster {
         };
         let nodes = (0..urls.len()).map(node).collect();
         let (events, wires, answers) = Default::default();
-        let mut cluster = Self { nodes, urls, time: Instant(0), serial: 0, events, wires, answers };
-        cluster.run(cluster.nodes[0].host.replica.election_timeout() * 10);
-        cluster
+        Self { nodes, urls, time: Instant(0), serial: 0, events, wires, answers }
     }
 
     pub(super) fn leader(&self) -> usize {
@@ -153,7 +164,7 @@ impl Cluster {
                 Action::Disk(lane, ticket, _) => {
                     (self.nodes[place].sync, Input::Durable(lane, ticket))
                 }
-                Action::Job(id, job) => (Duration::ZERO, Input::Job(id, job.simulated())),
+                Action::Job(id, job) => (self.nodes[place].job, Input::Job(id, job.simulated())),
                 Action::Connect(id, url) => (Duration::ZERO, self.connect((place, id), &url)),
                 Action::Write(id) => {
                     self.write((place, id));
