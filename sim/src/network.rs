@@ -216,6 +216,11 @@ impl Network {
         self.cut.extend(from.iter().flat_map(|from| to.iter().map(|to| (*from, *to))));
     }
 
+    /// Whether a link has been cut or slowed since the network last healed.
+    pub(crate) fn is_impaired(&self) -> bool {
+        !self.cut.is_empty() || !self.slow.is_empty()
+    }
+
     /// Restores all cut and slowed links. `weather` still applies.
     pub fn heal(&mut self) {
         self.cut.clear();

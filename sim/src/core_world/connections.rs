@@ -146,6 +146,13 @@ impl CoreWorld {
         self.trace.record(self.now, &Traffic::Connected { a, b, up });
         for (seat, other) in [(a, b), (b, a)] {
             let (id, peer) = (self.members[seat].id(), self.members[other].id());
+            // A real handshake closes the connections of the peer's earlier process. So an acknowledgement of
+            // entries that the peer has lost cannot arrive after it.
+            if up && self.members[other].replica().is_some_and(Replica::is_repairing) {
+                self.queue.cancel(|it| {
+                    matches!(it, Event::Deliver { sender, to, .. } if (sender.0, *to) == (other, seat))
+                });
+            }
             let remembered = self.members[other].replica().map(|peer| peer.acknowledged_by(id));
             let input = match remembered {
                 Some(acknowledged) if up => Input::Connected { peer, acknowledged },

@@ -129,7 +129,10 @@ impl CoreWorld {
             process.replica.set_placement(PlacementPolicy::default());
         }
         voters.iter().for_each(|seat| self.set_disturbed(Cause::Priority, *seat, false));
-        leadership::check_rests(&leaders)?;
+        // The end of an earlier partition may have healed the network, and then it was not steady.
+        if self.network.is_impaired() {
+            leadership::check_rests(&leaders)?;
+        }
         self.network.heal();
         self.come_to_rest("the members are close again")
     }

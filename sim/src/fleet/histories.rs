@@ -98,7 +98,10 @@ impl Fleet {
         if self.histories.all[history].preconditions.has_run(id) {
             (self.histories.all[history].is_void, self.histories.has_forked) = (true, true);
             for machine in &mut self.machines {
-                machine.history.take_if(|it| *it == history);
+                // A member that has only begun to join may end up in another history.
+                if machine.history.take_if(|it| *it == history).is_some() {
+                    self.shared.forget(machine.identity.id);
+                }
             }
         }
     }

@@ -221,16 +221,14 @@ impl HostWorld {
     /// told to upgrade the voter.
     fn refused_old_voter(&self) -> Option<usize> {
         let leader = self.fleet.leader();
-        // Without the refused voter there may be no quorum, and so no leader. Then all running members are
-        // examined.
-        let asked = leader.map_or_else(|| self.fleet.running(), |it| vec![it]);
-        asked.into_iter().find_map(|seat| {
+        // A follower refuses the voter too, if it has stopped before it learned of the voter's start.
+        self.fleet.running().into_iter().find_map(|seat| {
             let refuser = self.fleet.machines[seat].replica()?;
             refuser.standing().foundation().filter(|_| self.fleet.swarm.knobs.has_peer_secret)?;
             self.fleet.machines.iter().position(|member| {
                 member.replica().is_some_and(|replica| {
                     let listed = refuser.membership().members.get(&replica.id());
-                    (leader.is_some() || refuser.standing().is_final())
+                    (leader == Some(seat) || refuser.standing().is_final())
                         && replica.levels().supported() < Level::CURRENT
                         && listed.is_some_and(|it| !it.is_learner && it.client_urls.is_empty())
                 })

@@ -90,12 +90,12 @@ impl OperatorWorld {
             let is_contested = |has_quorum: fn(&Self, usize) -> bool| {
                 (0..MACHINES).any(|rival| self.may_pause(rival, at, || has_quorum(self, rival)))
             };
-            if self.ledger.has_split
-                && (self.fleet.is_paused(at)
-                    || is_contested(|it, rival| it.runs_with_quorum(rival, |_| true)))
+            // What a member hears before a split can still pause it afterwards.
+            if self.fleet.is_paused(at)
+                || is_contested(|it, rival| it.runs_with_quorum(rival, |_| true))
             {
                 self.availability.excused_until[at] = now + AFTERMATH;
-            } else if self.ledger.has_split && is_contested(Self::may_report_quorum) {
+            } else if is_contested(Self::may_report_quorum) {
                 // This member may have started after the other cluster lost its quorum.
                 let until = &mut self.availability.excused_until[at];
                 *until = (now + AFTERMATH - PEER_TIMEOUT).max(*until);
@@ -109,8 +109,8 @@ impl OperatorWorld {
                     .any(|it| Some(it.0) == self.services[at].history);
             // The exceptions only excuse a pause. Yielding permanently requires an action by the operator.
             let has_stopped = self.fleet.machines[at].record.has_yielded();
-            let is_excused =
-                is_replaced || !has_stopped && now < self.availability.excused_until[at];
+            let may_pause = self.ledger.has_split && now < self.availability.excused_until[at];
+            let is_excused = is_replaced || !has_stopped && may_pause;
             let is_withdrawn = process.host.is_withdrawn();
             Rule::RightSide.require_unless(is_excused && is_withdrawn, !is_withdrawn, || {
                 format!("m{at} refuses its clients because of another history")
