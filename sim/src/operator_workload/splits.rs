@@ -108,8 +108,10 @@ impl OperatorWorld {
         let Some(at) = (0..CLONE).find(|at| self.services[*at].advice.is_some()) else {
             return Ok(());
         };
-        if self.fleet.chance.per_mille(300) {
-            self.start_with_damage(at, RecordFile::History, "garbage").await?;
+        // Only a member that has yielded refuses to start with this damage, and that is rare.
+        let yielded = (0..CLONE).find(|at| self.fleet.machines[*at].record.has_yielded());
+        if self.fleet.chance.per_mille(300) || yielded.is_some() {
+            self.start_with_damage(yielded.unwrap_or(at), RecordFile::History, "garbage").await?;
         }
         if self.fleet.chance.per_mille(400) {
             return Ok(());
