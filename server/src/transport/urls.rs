@@ -4,7 +4,7 @@
 //! member IDs are hashed from them.
 
 use std::fmt;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr};
 
 /// The transport that a URL selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -126,15 +126,6 @@ impl Url {
             Scheme::Unix | Scheme::Unixs => Ok(()),
             Scheme::Http | Scheme::Https => self.bind_address().map(|_| ()),
         }
-    }
-
-    /// All the addresses that the host has just now, IPv4 first. Blocks on the name server.
-    pub fn resolve(&self) -> std::io::Result<Vec<SocketAddr>> {
-        let port = self.checked_port().map_err(std::io::Error::other)?;
-        let mut addresses: Vec<_> = (self.host(), port).to_socket_addrs()?.collect();
-        addresses.sort_by_key(|address| (address.is_ipv6(), *address));
-        addresses.dedup();
-        Ok(addresses)
     }
 }
 

@@ -2,12 +2,12 @@
 //! the response has for the name.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use domain::base::iana::Rcode;
 use domain::base::{Name, Rtype};
-use domain::rdata::{Ptr, Srv};
+use domain::rdata::{A, Aaaa, Ptr, Srv};
 use domain::resolv::StubResolver;
 use domain::resolv::stub::Answer;
 use domain::resolv::stub::conf::{ResolvConf, ServerConf, Transport};
@@ -70,6 +70,18 @@ pub(super) fn services(answer: &Answer, owner: &DomainName) -> Result<Vec<Servic
         }
     }
     Ok(services)
+}
+
+/// The addresses in the A and AAAA records of `owner`.
+pub(super) fn addresses(answer: &Answer, owner: &DomainName) -> Result<Vec<IpAddr>, Reason> {
+    let records = answer.answer().map_err(|_| BAD_RECORD)?;
+    let v4 = records.limit_to_in::<A>().map(|record| {
+        record.map(|it| (it.owner() == owner).then(|| IpAddr::from(it.data().addr())))
+    });
+    let v6 = records.limit_to_in::<Aaaa>().map(|record| {
+        record.map(|it| (it.owner() == owner).then(|| IpAddr::from(it.data().addr())))
+    });
+    v4.chain(v6).filter_map(Result::transpose).collect::<Result<_, _>>().map_err(|_| BAD_RECORD)
 }
 
 /// The host names in the PTR records of `owner`.

@@ -1,10 +1,12 @@
-//! The DNS lookups that the standard library lacks: SRV records (RFC 2782) for `--discovery-srv`,
-//! and all names of an address for the verification of peers.
+//! DNS lookups: the addresses of a host, SRV records (RFC 2782) for `--discovery-srv`, and all names of an
+//! address for the verification of peers.
 //!
 //! The `domain` crate speaks the protocol. This module adds the order in which Go's resolver tries
 //! search domains and name servers, and Go's error texts.
 
+mod addresses;
 mod discovery;
+mod hosts;
 mod lookup;
 mod settings;
 #[cfg(test)]
@@ -16,7 +18,11 @@ use std::net::{IpAddr, SocketAddr};
 use domain::base::{Rtype, ToName};
 use domain::resolv::stub::Answer;
 
+#[doc(hidden)]
+pub use addresses::AsyncResolver;
+pub(crate) use addresses::resolve;
 pub use discovery::{ServiceRecords, client_endpoints, server_cluster};
+pub(crate) use hosts::HostsFile;
 pub use lookup::Service;
 pub use settings::Settings;
 
@@ -124,6 +130,29 @@ impl Resolver {
             }
         }
         Err(failed(failure))
+    }
+
+    /// The IPv4 and then the IPv6 addresses of a name; never empty. The first search domain that has any is
+    /// used. As in Go, an error for one kind of address does not discard the other.
+    fn addresses(&self, name: &str) -> Result<Vec<IpAddr>, Reason> {
+        let mut failure = Reason::BadName;
+        for candidate in self.search.candidates(name) {
+            let mut found = Vec::new();
+            for kind in [Rtype::A, Rtype::AAAA] {
+                match self.records((candidate.clone(), kind), lookup::addresses) {
+                    Ok((_, addresses)) => found.extend(addresses),
+                    // Each further query would take as long to time out.
+                    Err((_, reason @ Reason::Unreachable(_))) if found.is_empty() => {
+                        return Err(reason);
+                    }
+                    Err((_, reason)) => failure = reason,
+                }
+            }
+            if !found.is_empty() {
+                return Ok(found);
+            }
+        }
+        Err(failure)
     }
 
     /// The names in all PTR records of an address; never empty.

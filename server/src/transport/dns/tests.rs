@@ -8,7 +8,7 @@ use std::time::Duration;
 use domain::base::iana::{Class, Rcode};
 use domain::base::message_builder::AnswerBuilder;
 use domain::base::{Message, MessageBuilder, Name, Rtype};
-use domain::rdata::{Cname, Ptr, Srv, Txt};
+use domain::rdata::{A, Aaaa, Cname, Ptr, Srv, Txt};
 
 use super::*;
 use crate::transport::urls::{self, Url};
@@ -132,6 +132,45 @@ fn services_come_by_priority_and_otherwise_in_the_servers_order() {
     });
     let expected = ["b.example.org:2380", "A.example.org:2380", "c.example.org:2380"];
     assert_eq!(services, Ok(expected.map(str::to_string).to_vec()));
+}
+
+/// The addresses of `m1` with two search domains, from a server that answers each query in this way.
+fn addresses(script: &[Say]) -> Result<String, Reason> {
+    let server = serve(script.iter().copied().map(By::Udp).collect());
+    let search = Search { domains: vec!["a.test".into(), "b.test".into()], dots: 1 };
+    let found = Resolver { search, ..resolver(&[&server]) }.addresses("m1");
+    server.thread.join().expect("the server has answered all queries");
+    Ok(Vec::from_iter(found?.iter().map(ToString::to_string)).join(" "))
+}
+
+/// Answers an A or AAAA query, and adds a record of another name.
+fn address(asked: &Message<Vec<u8>>) -> Vec<Vec<u8>> {
+    let question = asked.sole_question().expect("one question");
+    with(asked, |answer| {
+        let (owner, other) = (question.qname(), name("other.test"));
+        answer.push((other, Class::IN, 60, A::from_octets(10, 9, 9, 9))).expect("there is room");
+        match question.qtype() {
+            Rtype::A => answer.push((owner, Class::IN, 60, A::from_octets(10, 0, 0, 1))),
+            _ => answer.push((owner, Class::IN, 60, Aaaa::new(std::net::Ipv6Addr::LOCALHOST))),
+        }
+        .expect("there is room");
+    })
+}
+
+#[test]
+fn an_error_for_one_kind_of_address_does_not_discard_the_other() {
+    let refused: Say = |asked| vec![start(asked, Rcode::REFUSED).finish()];
+    let failed: Say = |asked| vec![start(asked, Rcode::SERVFAIL).finish()];
+    let unknown: Say = |asked| vec![start(asked, Rcode::NXDOMAIN).finish()];
+    let empty: Say = |asked| with(asked, |_| {});
+    assert_eq!(addresses(&[address, address]), Ok("10.0.0.1 ::1".into()));
+    for error in [refused, failed, unknown, empty] {
+        assert_eq!(addresses(&[address, error]), Ok("10.0.0.1".into()));
+        assert_eq!(addresses(&[error, address]), Ok("::1".into()));
+        let second_domain = addresses(&[error, error, address, error]);
+        assert_eq!(second_domain, Ok("10.0.0.1".into()));
+    }
+    assert_eq!(addresses(&[unknown; 6]), Err(Reason::NoSuchHost));
 }
 
 #[test]

@@ -14,6 +14,7 @@ use tokio_rustls::TlsConnector;
 
 use super::Call;
 use crate::transport::client::ClientError;
+use crate::transport::dns::AsyncResolver;
 use crate::transport::tls::{self, ClientTls, ClientTlsOptions};
 use crate::transport::urls::{Scheme, Url};
 
@@ -86,7 +87,9 @@ impl Connection {
     async fn dial(url: &Url, dialer: &Dialer, probes: bool) -> io::Result<Self> {
         match url.scheme {
             Scheme::Http | Scheme::Https => {
-                let stream = TcpStream::connect(&url.address).await?;
+                let port = url.checked_port().map_err(io::Error::other)?;
+                let addresses = AsyncResolver::addresses(url.host(), port).await?;
+                let stream = TcpStream::connect(&*addresses).await?;
                 stream.set_nodelay(true)?;
                 Self::secure(stream, url, dialer, probes).await
             }

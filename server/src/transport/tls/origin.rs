@@ -2,21 +2,18 @@
 //!
 //! As in etcd, `--peer-skip-client-san-verification` disables the check.
 
-use std::net::{IpAddr, ToSocketAddrs};
+use std::net::IpAddr;
 
 use quorra_net::host::Identity;
 
-use crate::transport::dns::{DnsError, Resolver};
+use crate::transport::dns::{self, DnsError, HostsFile, Resolver};
 
 /// Accepts `address` if its reverse lookup matches a DNS name or wildcard of the certificate, or if one of
 /// those names resolves to it. The caller has already compared the IP addresses.
 pub(crate) fn check(address: IpAddr, names: &Identity) -> Result<(), String> {
-    check_with(address, names, || {
-        let hosts = std::fs::read("/etc/hosts").unwrap_or_default();
-        match names_in_hosts_file(&String::from_utf8_lossy(&hosts), address) {
-            names if names.is_empty() => Resolver::system().names(address),
-            names => Ok(names),
-        }
+    check_with(address, names, || match HostsFile::system().names(address) {
+        names if names.is_empty() => Resolver::system().names(address),
+        names => Ok(names),
     })
 }
 
@@ -34,8 +31,7 @@ fn check_with(
         return Ok(());
     }
     let has_address = |name: &&String| {
-        let found = (name.as_str(), 0).to_socket_addrs();
-        found.is_ok_and(|mut found| found.any(|found| found.ip() == address))
+        dns::resolve(name, 0).is_ok_and(|found| found.iter().any(|found| found.ip() == address))
     };
     if names.dns_names.iter().filter(|name| !name.starts_with("*.")).any(|name| has_address(&name))
     {
@@ -49,19 +45,6 @@ fn check_with(
         "tls: \"{address}\" does not match any of DNSNames {:?} ({reason})",
         names.dns_names
     ))
-}
-
-/// All names and aliases of an address. The C library returns only the first.
-fn names_in_hosts_file(text: &str, address: IpAddr) -> Vec<String> {
-    let mut names = Vec::new();
-    for line in text.lines() {
-        let mut words = line.split('#').next().unwrap_or_default().split_whitespace();
-        let listed = words.next().and_then(|word| word.parse::<IpAddr>().ok());
-        if listed.is_some_and(|listed| listed.to_canonical() == address) {
-            names.extend(words.map(str::to_string));
-        }
-    }
-    names
 }
 
 fn covers(name: &str, own: &str) -> bool {
@@ -98,12 +81,6 @@ mod tests {
         let error = check(loopback, &names(&["*.other.test"], &[[10, 0, 0, 1]]));
         let error = error.expect_err("no name of the address is below the wildcard");
         assert!(error.starts_with("tls: \"127.0.0.1\" does not match any of DNSNames"), "{error}");
-    }
-
-    #[test]
-    fn the_hosts_file_gives_all_names_of_an_address() {
-        let text = "10.0.0.1 a a.test # b\n10.0.0.2 c\n# 10.0.0.1 d\n10.0.0.1\te.test\n";
-        assert_eq!(names_in_hosts_file(text, [10, 0, 0, 1].into()), ["a", "a.test", "e.test"]);
     }
 
     #[test]

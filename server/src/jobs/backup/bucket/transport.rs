@@ -19,6 +19,7 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::response::{self, Failure};
+use crate::transport::dns::AsyncResolver;
 
 /// The pause before each retry.
 const PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(1)];
@@ -167,6 +168,7 @@ fn builder(tls: &ClientConfig) -> reqwest::ClientBuilder {
         .tls_backend_preconfigured(tls.clone())
         .user_agent(concat!("quorra/", env!("CARGO_PKG_VERSION")))
         .redirect(redirect::Policy::none())
+        .dns_resolver(AsyncResolver)
         .connect_timeout(CONNECT_TIME)
         .pool_idle_timeout(IDLE_TIME)
 }

@@ -9,6 +9,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorra::transport::dns::AsyncResolver;
 use quorra::transport::tls::{ClientTls, ClientTlsOptions};
 use reqwest::{StatusCode, Url, redirect};
 use rustix::process::Pid;
@@ -92,8 +93,11 @@ impl Checks {
 
     async fn run(&self) -> Result<(), CheckError> {
         if let Some(address) = &self.tcp {
-            let connected = timeout(self.timeout, TcpStream::connect(address.to_string())).await;
-            connected.map_err(io::Error::from)??;
+            let connect = async {
+                let addresses = AsyncResolver::addresses(&address.host(), address.port()).await?;
+                TcpStream::connect(&*addresses).await
+            };
+            timeout(self.timeout, connect).await.map_err(io::Error::from)??;
         }
         if let Some((client, url)) = &self.http {
             // The URL may contain a secret.
@@ -131,6 +135,7 @@ fn http(url: &str, ca_file: Option<&str>) -> Result<(reqwest::Client, Url), Fail
         .tls_backend_preconfigured(tls)
         .user_agent(concat!("quorractl/", env!("CARGO_PKG_VERSION")))
         .redirect(redirect::Policy::none())
+        .dns_resolver(AsyncResolver)
         .no_proxy()
         .pool_max_idle_per_host(0);
     Ok((client.build().map_err(invalid)?, url))

@@ -1,0 +1,45 @@
+//! The file `/etc/hosts` (hosts(5)).
+
+use std::net::IpAddr;
+
+/// The text of a hosts file.
+pub(crate) struct HostsFile(String);
+
+impl HostsFile {
+    /// Reads `/etc/hosts`. As in the C library, a file that cannot be read lists nothing.
+    pub(crate) fn system() -> Self {
+        Self(String::from_utf8_lossy(&std::fs::read("/etc/hosts").unwrap_or_default()).into_owned())
+    }
+
+    /// All names and aliases of an address. The C library returns only the first.
+    pub(crate) fn names(&self, address: IpAddr) -> Vec<String> {
+        let entries = self.entries().filter(|(listed, _)| listed.to_canonical() == address);
+        entries.map(|(_, name)| name.to_string()).collect()
+    }
+
+    pub(super) fn lists(&self, name: &str) -> bool {
+        self.entries().any(|(_, listed)| listed.eq_ignore_ascii_case(name))
+    }
+
+    fn entries(&self) -> impl Iterator<Item = (IpAddr, &str)> {
+        let lines = self.0.lines().filter_map(|line| {
+            let mut words = line.split('#').next()?.split_whitespace();
+            let address = words.next()?.parse().ok()?;
+            Some(words.map(move |name| (address, name)))
+        });
+        lines.flatten()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_hosts_file_gives_all_names_of_an_address() {
+        let text = "10.0.0.1 a a.test # b\n10.0.0.2 c\n# 10.0.0.1 d\n10.0.0.1\te.test\n";
+        let hosts = HostsFile(text.into());
+        assert_eq!(hosts.names([10, 0, 0, 1].into()), ["a", "a.test", "e.test"]);
+        assert_eq!(["A.test", "c", "b", "d"].map(|it| hosts.lists(it)), [true, true, false, false]);
+    }
+}
