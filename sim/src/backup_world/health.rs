@@ -60,7 +60,13 @@ impl BackupWorld {
             }
             // Even if backup files were lost, the current state must be restorable again by now.
             let revision = self.model.histories[number].revision;
-            self.demand(Goal::Latest, progress.series, revision)?;
+            self.demand(Goal::Latest, progress.series, revision).or_else(|violation| {
+                // The cluster may have begun a new series meanwhile, and retention may have deleted the old.
+                let series = self.clusters[number].progress().and_then(|it| it.series);
+                let successor =
+                    series.filter(|it| Some(*it) != progress.series).ok_or(violation)?;
+                self.demand(Goal::Latest, Some(successor), revision)
+            })?;
         }
         (0..4).try_for_each(|_| self.try_any_restore())
     }

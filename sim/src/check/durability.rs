@@ -177,6 +177,12 @@ impl Durability {
         if replica.is_repairing() { Ok(()) } else { disk.check_log(replica.id(), replica.raft()) }
     }
 
+    /// Whether a recovered replica lacks the term or vote that its member had synced.
+    pub(crate) fn has_lost_vote(&self, replica: &Replica) -> bool {
+        let disk = self.members.get(&replica.id());
+        disk.is_some_and(|disk| disk.check_vote(replica.id(), replica.raft()).is_err())
+    }
+
     /// Checks a starting member, and resets what is tracked of its disk. If the disk `may_have_lost` data,
     /// the member is checked only if it is repairing itself.
     pub(crate) fn started(&mut self, replica: &Replica, may_have_lost: bool) -> Verdict {

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use quorra_core::format::Level;
 use quorra_core::identity::MemberId;
 use quorra_core::raft::Index;
 use quorra_core::replica::Replica;
@@ -183,7 +184,12 @@ impl CoreWorld {
         let gone = self.members.iter().filter(is_gone).count()
             + usize::from(self.shared.rolled_back.is_some());
         self.chance.shuffle(&mut voters);
-        if self.chance.per_mille(500) {
+        // At format level 1, a compaction keeps the values that its own revision has deleted. The operator
+        // may then need every member to get below the quota, because the level only rises when all run.
+        let needs_all = self.swarm.knobs.quota_bytes.is_some()
+            && self.members.iter().filter_map(Member::replica).map(|it| it.state().level()).max()
+                == Some(Level::One);
+        if self.chance.per_mille(500) && !needs_all {
             for seat in voters.iter().take(may_miss.saturating_sub(gone)) {
                 self.crash(*seat, Crash::Process);
                 self.members[*seat].held_down = true;
@@ -211,8 +217,8 @@ impl CoreWorld {
         })?;
         require(self.have_written(&seats, before), || {
             let operations = &self.history.operations()[before..];
-            let ends: Vec<&Outcome> = operations.iter().map(|o| &o.outcome).collect();
-            format!("{phase}, and not each of {} has written: {ends:?}", seats.len())
+            let ends = Vec::from_iter(operations.iter().rev().take(10).map(|o| &o.outcome));
+            format!("{phase}, and not each of {} has written. Newest first: {ends:?}", seats.len())
         })?;
         require(self.is_settled(), || format!("{phase}, and later: {}", self.unsettled()))
     }

@@ -142,6 +142,11 @@ impl Disk {
         if let Some(image) = self.files.get_mut(file).and_then(|slot| slot.published.as_mut()) {
             image.flip(place.start + self.chance.index(place.len()), &mut self.chance);
         }
+        // Until the WAL refers to a leader's snapshot, a start may discard a damaged one and continue with the
+        // old log. The entries after that log were committed without this member.
+        let logged = records.iter().map(|(_, record)| record.last_index().0).max();
+        self.may_have_lost |=
+            matches!(file, File::Checkpoint(index) if logged.is_some_and(|last| last < *index));
         self.has_suffered = true;
         self.struck.push(Fault::FlippedBit);
     }

@@ -28,6 +28,13 @@ pub(crate) struct Record {
     pub(crate) terms: Vec<Term>,
 }
 
+impl Record {
+    /// The index at which the log ends after this record.
+    pub(crate) fn last_index(&self) -> Index {
+        Index(self.previous.0 + self.terms.len() as u64).max(self.reset.unwrap_or_default())
+    }
+}
+
 /// Parses records from `start` on, and stops at the first bytes that are not a record.
 pub(crate) fn read(bytes: &[u8], start: usize) -> impl Iterator<Item = Record> {
     std::iter::successors(read_one(bytes, start), |last| read_one(bytes, last.place.end))

@@ -102,6 +102,11 @@ pub(crate) fn check_recovery(
             format!("m{seat} repairs itself, although the other voters have never been a quorum")
         })?;
     }
+    // No member can notice that a disk has erased its newest synced records before the `mark` file covered
+    // them. It may then vote again. A term must still have only one leader.
+    if disk.may_have_lost() && stage.shared.durability.has_lost_vote(&replica) {
+        stage.consensus.forgets(id);
+    }
     stage.shared.durability.started(&replica, disk.may_have_lost() || is_forced)?;
     // An initial member belongs to its cluster from the first entry on, however late it starts.
     let joined = member.history.filter(|_| !member.founder);
