@@ -11,13 +11,17 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use tokio::sync::oneshot;
 
-use super::{HostsFile, Resolver};
+use super::{HostsFile, Resolver, lookup};
 use crate::system::threads;
 use crate::transport::urls::Url;
 
 /// How long musl may take before the second lookup begins. It is well below the timeouts for connecting.
 const FALLBACK_DELAY: Duration = Duration::from_millis(100);
+/// How long the second lookup may go on after musl has failed. A name that does not exist must fail soon,
+/// because a peer's certificate may list several before the right one.
+const FALLBACK_GRACE: Duration = Duration::from_millis(250);
 
 /// The addresses of a host, which is a name or an IP address. Blocks on the name server.
 pub(crate) fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
@@ -26,46 +30,46 @@ pub(crate) fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
         return system(host);
     }
     let (first, second) = (host.to_string(), host.to_string());
-    with_fallback(
-        move || system(&first),
-        move || {
-            // The hosts file takes precedence over DNS, even if musl is slow to read it.
-            if HostsFile::system().lists(&second) {
-                return None;
-            }
-            let found = Resolver::system().addresses(&second).ok()?;
-            Some(found.into_iter().map(|ip| SocketAddr::new(ip, port)).collect())
-        },
-    )
+    let fallback = async move {
+        let found = match HostsFile::system().addresses(&second) {
+            listed if listed.is_empty() => Resolver::system().addresses(&second).await?,
+            listed => listed,
+        };
+        Some(found.into_iter().map(|ip| SocketAddr::new(ip, port)).collect())
+    };
+    with_fallback(move || system(&first), fallback, FALLBACK_GRACE)
 }
 
 /// Runs `primary`, and also `fallback` once that has failed or has taken `FALLBACK_DELAY`. Returns the first
-/// success, or else the error of `primary`. A lookup cannot be cancelled, so the other runs to its end.
+/// success, or else the error of `primary`, at most `grace` after it. `primary` cannot be cancelled, and runs
+/// to its end.
 fn with_fallback<T: Send + 'static>(
     primary: impl FnOnce() -> io::Result<T> + Send + 'static,
-    fallback: impl FnOnce() -> Option<T> + Send + 'static,
+    fallback: impl Future<Output = Option<T>> + Send + 'static,
+    grace: Duration,
 ) -> io::Result<T> {
     let (sender, results) = mpsc::channel();
     let fallback_sender = sender.clone();
     threads::spawn("dns", move || drop(sender.send(primary())))?;
-    let early_error = match results.recv_timeout(FALLBACK_DELAY) {
-        Ok(Ok(found)) => return Ok(found),
-        outcome => outcome.ok().and_then(Result::err),
+    let early = results.recv_timeout(FALLBACK_DELAY);
+    if let Ok(Ok(found)) = early {
+        return Ok(found);
+    }
+    let (_cancels_on_drop, cancelled) = oneshot::channel::<()>();
+    let race = async move {
+        tokio::select! {
+            found = fallback => found,
+            _ = cancelled => None,
+        }
     };
-    // If this thread cannot start, the primary lookup decides alone.
+    // If the thread or its runtime cannot start, the primary lookup decides alone.
     let _started = threads::spawn("dns", move || {
-        if let Some(found) = fallback() {
+        if let Ok(Some(found)) = lookup::runtime().map(|runtime| runtime.block_on(race)) {
             drop(fallback_sender.send(Ok(found)));
         }
     });
-    let mut error = early_error;
-    for result in results {
-        match result {
-            Ok(found) => return Ok(found),
-            Err(late) => error = Some(late),
-        }
-    }
-    Err(error.unwrap_or_else(|| io::Error::other("the lookup has ended without a result")))
+    let first = early.or_else(|_| results.recv()).map_err(io::Error::other)?;
+    first.or_else(|error| results.recv_timeout(grace).unwrap_or(Err(error)))
 }
 
 impl Url {
@@ -109,34 +113,44 @@ impl Resolve for AsyncResolver {
 mod tests {
     use super::*;
 
-    fn failure<T>() -> io::Result<T> {
+    const LONG: Duration = Duration::from_secs(600);
+
+    fn failure() -> io::Result<u8> {
         Err(io::Error::other("no such host"))
     }
 
     #[test]
     fn the_first_success_counts_and_otherwise_the_primary_error() {
-        assert_eq!(with_fallback(|| Ok(1), || None).ok(), Some(1));
-        assert_eq!(with_fallback(failure, || Some(2)).ok(), Some(2));
-        let error = with_fallback(failure::<u8>, || None).expect_err("both have failed");
+        assert_eq!(with_fallback(|| Ok(1), async { None }, LONG).ok(), Some(1));
+        assert_eq!(with_fallback(failure, async { Some(2) }, LONG).ok(), Some(2));
+        let error = with_fallback(failure, async { None }, LONG).expect_err("both have failed");
         assert_eq!(error.to_string(), "no such host");
     }
 
     #[test]
-    fn a_slow_lookup_does_not_delay_the_result_of_the_other() {
+    fn a_slow_primary_lookup_does_not_delay_the_fallback() {
         let (_release, held) = mpsc::channel::<u8>();
         let waits = move || held.recv().map_err(io::Error::other);
-        assert_eq!(with_fallback(waits, || Some(2)).ok(), Some(2));
-
-        let ((begin, begun), (_release, held)) = (mpsc::channel(), mpsc::channel());
-        let late = move || begun.recv().map_err(io::Error::other);
-        let waits = move || begin.send(1).ok().and_then(|()| held.recv().ok());
-        assert_eq!(with_fallback(late, waits).ok(), Some(1));
+        assert_eq!(with_fallback(waits, async { Some(2) }, LONG).ok(), Some(2));
     }
 
     #[test]
     fn a_failed_fallback_waits_for_the_primary_lookup() {
         let (begin, begun) = mpsc::channel();
         let late = move || begun.recv().map_err(io::Error::other);
-        assert_eq!(with_fallback(late, move || begin.send(1).ok().and(None)).ok(), Some(1));
+        let fails = async move { begin.send(1).ok().and(None) };
+        assert_eq!(with_fallback(late, fails, Duration::ZERO).ok(), Some(1));
+    }
+
+    #[test]
+    fn a_fallback_that_hangs_is_cancelled() {
+        let (held, released) = mpsc::channel::<()>();
+        let hangs = async move {
+            let _held = held;
+            std::future::pending().await
+        };
+        let error = with_fallback(failure, hangs, FALLBACK_GRACE).expect_err("it has no address");
+        assert_eq!(error.to_string(), "no such host");
+        assert_eq!(released.recv_timeout(LONG), Err(mpsc::RecvTimeoutError::Disconnected));
     }
 }

@@ -17,8 +17,11 @@ impl HostsFile {
         entries.map(|(_, name)| name.to_string()).collect()
     }
 
-    pub(super) fn lists(&self, name: &str) -> bool {
-        self.entries().any(|(_, listed)| listed.eq_ignore_ascii_case(name))
+    /// The addresses of a name. As in Go, case and a trailing dot do not matter.
+    pub(super) fn addresses(&self, name: &str) -> Vec<IpAddr> {
+        let name = name.trim_end_matches('.');
+        let is_same = |listed: &str| listed.trim_end_matches('.').eq_ignore_ascii_case(name);
+        self.entries().filter(|(_, listed)| is_same(listed)).map(|(address, _)| address).collect()
     }
 
     fn entries(&self) -> impl Iterator<Item = (IpAddr, &str)> {
@@ -40,6 +43,7 @@ mod tests {
         let text = "10.0.0.1 a a.test # b\n10.0.0.2 c\n# 10.0.0.1 d\n10.0.0.1\te.test\n";
         let hosts = HostsFile(text.into());
         assert_eq!(hosts.names([10, 0, 0, 1].into()), ["a", "a.test", "e.test"]);
-        assert_eq!(["A.test", "c", "b", "d"].map(|it| hosts.lists(it)), [true, true, false, false]);
+        assert_eq!(hosts.addresses("A.test."), [IpAddr::from([10, 0, 0, 1])]);
+        assert_eq!(["c", "b", "d"].map(|it| hosts.addresses(it).len()), [1, 0, 0]);
     }
 }

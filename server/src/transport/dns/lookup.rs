@@ -6,11 +6,12 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use domain::base::iana::Rcode;
-use domain::base::{Name, Rtype};
+use domain::base::{Name, Rtype, ToName};
 use domain::rdata::{A, Aaaa, Ptr, Srv};
 use domain::resolv::StubResolver;
 use domain::resolv::stub::Answer;
 use domain::resolv::stub::conf::{ResolvConf, ServerConf, Transport};
+use tokio::runtime::Runtime;
 
 use super::Reason;
 
@@ -35,15 +36,29 @@ pub(super) fn query(
     question: (DomainName, Rtype),
     timeout: Duration,
 ) -> Result<Answer, Reason> {
-    let mut conf = ResolvConf::new();
-    conf.servers.push(ServerConf::new(server, Transport::UdpTcp));
-    conf.options.timeout = timeout;
-    let run = || StubResolver::run_with_conf(conf, async move |stub| stub.query(question).await);
-    // The resolver starts an async runtime, which is not possible on a thread that already has one.
+    let run = move || Ok(runtime()?.block_on(ask(server, question, timeout)));
+    // A runtime cannot start on a thread that already has one.
     let answer = std::thread::Builder::new()
         .name("dns".into())
         .spawn(run)
         .and_then(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+    answer.map_err(|error| Reason::Unreachable(error.to_string()))?
+}
+
+/// A runtime for one lookup. Dropping it cancels the queries that are left.
+pub(super) fn runtime() -> io::Result<Runtime> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()
+}
+
+async fn ask(
+    server: SocketAddr,
+    question: (DomainName, Rtype),
+    timeout: Duration,
+) -> Result<Answer, Reason> {
+    let mut conf = ResolvConf::new();
+    conf.servers.push(ServerConf::new(server, Transport::UdpTcp));
+    conf.options.timeout = timeout;
+    let answer = StubResolver::from_conf(conf).query(question).await;
     let answer = answer.map_err(|error| match error.kind() {
         io::ErrorKind::TimedOut => Reason::Unreachable("i/o timeout".into()),
         _ => Reason::Unreachable(error.to_string()),
@@ -72,8 +87,31 @@ pub(super) fn services(answer: &Answer, owner: &DomainName) -> Result<Vec<Servic
     Ok(services)
 }
 
-/// The addresses in the A and AAAA records of `owner`.
-pub(super) fn addresses(answer: &Answer, owner: &DomainName) -> Result<Vec<IpAddr>, Reason> {
+/// Asks for the A and AAAA records of a name. The list is empty if the server says that there are none. As in
+/// Go, an error for one type does not discard the addresses of the other.
+pub(super) async fn addresses(
+    server: SocketAddr,
+    name: DomainName,
+    timeout: Duration,
+) -> Result<Vec<IpAddr>, Reason> {
+    let (v4, v6) = tokio::join!(
+        ask(server, (name.clone(), Rtype::A), timeout),
+        ask(server, (name, Rtype::AAAA), timeout),
+    );
+    let (mut found, mut failure) = (Vec::new(), None);
+    for answer in [v4, v6] {
+        match answer.and_then(|answer| addresses_in(&answer)) {
+            Ok(addresses) => found.extend(addresses),
+            Err(Reason::NoSuchHost) => {}
+            Err(reason) => failure = Some(reason),
+        }
+    }
+    failure.filter(|_| found.is_empty()).map_or(Ok(found), Err)
+}
+
+/// The addresses of the name that was asked for, or of the end of its CNAME chain.
+fn addresses_in(answer: &Answer) -> Result<Vec<IpAddr>, Reason> {
+    let owner: &DomainName = &answer.canonical_name().ok_or(Reason::Aliases)?.to_vec();
     let records = answer.answer().map_err(|_| BAD_RECORD)?;
     let v4 = records.limit_to_in::<A>().map(|record| {
         record.map(|it| (it.owner() == owner).then(|| IpAddr::from(it.data().addr())))

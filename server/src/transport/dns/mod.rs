@@ -14,9 +14,11 @@ mod tests;
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 use domain::base::{Rtype, ToName};
 use domain::resolv::stub::Answer;
+use tokio::task::JoinSet;
 
 #[doc(hidden)]
 pub use addresses::AsyncResolver;
@@ -132,27 +134,29 @@ impl Resolver {
         Err(failed(failure))
     }
 
-    /// The IPv4 and then the IPv6 addresses of a name; never empty. The first search domain that has any is
-    /// used. As in Go, an error for one kind of address does not discard the other.
-    fn addresses(&self, name: &str) -> Result<Vec<IpAddr>, Reason> {
-        let mut failure = Reason::BadName;
+    /// The same resolver, but it asks each server only once, and waits only for `timeout`.
+    pub(crate) fn with_single_attempt(mut self, timeout: Duration) -> Self {
+        (self.settings.timeout, self.settings.attempts) = (timeout, 1);
+        self
+    }
+
+    /// The IPv4 and then the IPv6 addresses of a name, from the first search domain that has any. As musl
+    /// does, it asks all servers at once, and takes the first answer.
+    async fn addresses(&self, name: &str) -> Option<Vec<IpAddr>> {
         for candidate in self.search.candidates(name) {
-            let mut found = Vec::new();
-            for kind in [Rtype::A, Rtype::AAAA] {
-                match self.records((candidate.clone(), kind), lookup::addresses) {
-                    Ok((_, addresses)) => found.extend(addresses),
-                    // Each further query would take as long to time out.
-                    Err((_, reason @ Reason::Unreachable(_))) if found.is_empty() => {
-                        return Err(reason);
-                    }
-                    Err((_, reason)) => failure = reason,
+            let ask = |server: &SocketAddr| {
+                lookup::addresses(*server, candidate.clone(), self.settings.timeout)
+            };
+            let mut queries = JoinSet::from_iter(self.settings.servers.iter().map(ask));
+            while let Some(result) = queries.join_next().await {
+                match result {
+                    Ok(Ok(found)) if found.is_empty() => break,
+                    Ok(Ok(found)) => return Some(found),
+                    _ => {}
                 }
             }
-            if !found.is_empty() {
-                return Ok(found);
-            }
         }
-        Err(failure)
+        None
     }
 
     /// The names in all PTR records of an address; never empty.

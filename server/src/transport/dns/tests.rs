@@ -134,24 +134,36 @@ fn services_come_by_priority_and_otherwise_in_the_servers_order() {
     assert_eq!(services, Ok(expected.map(str::to_string).to_vec()));
 }
 
-/// The addresses of `m1` with two search domains, from a server that answers each query in this way.
-fn addresses(script: &[Say]) -> Result<String, Reason> {
-    let server = serve(script.iter().copied().map(By::Udp).collect());
+/// The addresses of `m1` with two search domains. The first server is silent, and the second answers all four
+/// possible queries with `say`.
+fn addresses(say: Say) -> Option<String> {
+    let silent = UdpSocket::bind("127.0.0.1:0").expect("loopback has free ports");
+    let server = serve(Vec::from_iter((0..4).map(|_| By::Udp(say))));
+    let servers = vec![silent.local_addr().expect("it is bound"), server.address];
+    let settings = Settings { servers, timeout: Duration::from_secs(600), attempts: 1 };
     let search = Search { domains: vec!["a.test".into(), "b.test".into()], dots: 1 };
-    let found = Resolver { search, ..resolver(&[&server]) }.addresses("m1");
-    server.thread.join().expect("the server has answered all queries");
-    Ok(Vec::from_iter(found?.iter().map(ToString::to_string)).join(" "))
+    let resolver = Resolver { settings, search };
+    let found = lookup::runtime().expect("it starts").block_on(resolver.addresses("m1"))?;
+    Some(Vec::from_iter(found.iter().map(ToString::to_string)).join(" "))
 }
 
-/// Answers an A or AAAA query, and adds a record of another name.
-fn address(asked: &Message<Vec<u8>>) -> Vec<Vec<u8>> {
+/// `m1.b.test` is an alias of a host with both kinds of address, but queries of the type `fails` get `code`.
+/// No other name exists.
+fn zone(asked: &Message<Vec<u8>>, fails: Rtype, code: Rcode) -> Vec<Vec<u8>> {
     let question = asked.sole_question().expect("one question");
+    if question.qname() != &name("m1.b.test") {
+        return vec![start(asked, Rcode::NXDOMAIN).finish()];
+    }
+    if question.qtype() == fails {
+        return vec![start(asked, code).finish()];
+    }
     with(asked, |answer| {
-        let (owner, other) = (question.qname(), name("other.test"));
+        let (host, other) = (name("host.test"), name("other.test"));
+        alias(answer, "m1.b.test", "host.test");
         answer.push((other, Class::IN, 60, A::from_octets(10, 9, 9, 9))).expect("there is room");
         match question.qtype() {
-            Rtype::A => answer.push((owner, Class::IN, 60, A::from_octets(10, 0, 0, 1))),
-            _ => answer.push((owner, Class::IN, 60, Aaaa::new(std::net::Ipv6Addr::LOCALHOST))),
+            Rtype::A => answer.push((host, Class::IN, 60, A::from_octets(10, 0, 0, 1))),
+            _ => answer.push((host, Class::IN, 60, Aaaa::new(std::net::Ipv6Addr::LOCALHOST))),
         }
         .expect("there is room");
     })
@@ -159,18 +171,17 @@ fn address(asked: &Message<Vec<u8>>) -> Vec<Vec<u8>> {
 
 #[test]
 fn an_error_for_one_kind_of_address_does_not_discard_the_other() {
-    let refused: Say = |asked| vec![start(asked, Rcode::REFUSED).finish()];
-    let failed: Say = |asked| vec![start(asked, Rcode::SERVFAIL).finish()];
-    let unknown: Say = |asked| vec![start(asked, Rcode::NXDOMAIN).finish()];
-    let empty: Say = |asked| with(asked, |_| {});
-    assert_eq!(addresses(&[address, address]), Ok("10.0.0.1 ::1".into()));
-    for error in [refused, failed, unknown, empty] {
-        assert_eq!(addresses(&[address, error]), Ok("10.0.0.1".into()));
-        assert_eq!(addresses(&[error, address]), Ok("::1".into()));
-        let second_domain = addresses(&[error, error, address, error]);
-        assert_eq!(second_domain, Ok("10.0.0.1".into()));
+    let cases: [(Say, &str); 6] = [
+        (|asked| zone(asked, Rtype::SRV, Rcode::REFUSED), "10.0.0.1 ::1"),
+        (|asked| zone(asked, Rtype::AAAA, Rcode::REFUSED), "10.0.0.1"),
+        (|asked| zone(asked, Rtype::AAAA, Rcode::SERVFAIL), "10.0.0.1"),
+        (|asked| zone(asked, Rtype::AAAA, Rcode::NXDOMAIN), "10.0.0.1"),
+        (|asked| zone(asked, Rtype::AAAA, Rcode::NOERROR), "10.0.0.1"),
+        (|asked| zone(asked, Rtype::A, Rcode::REFUSED), "::1"),
+    ];
+    for (say, expected) in cases {
+        assert_eq!(addresses(say).as_deref(), Some(expected));
     }
-    assert_eq!(addresses(&[unknown; 6]), Err(Reason::NoSuchHost));
 }
 
 #[test]

@@ -3,18 +3,27 @@
 //! As in etcd, `--peer-skip-client-san-verification` disables the check.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use quorra_net::host::Identity;
 
 use crate::transport::dns::{self, DnsError, HostsFile, Resolver};
 
+/// How long the first reverse lookup waits for each name server. With the system's timeout, a server that is
+/// down would outlast the peer's handshake.
+const SHORT_TIMEOUT: Duration = Duration::from_millis(200);
+
 /// Accepts `address` if its reverse lookup matches a DNS name or wildcard of the certificate, or if one of
 /// those names resolves to it. The caller has already compared the IP addresses.
 pub(crate) fn check(address: IpAddr, names: &Identity) -> Result<(), String> {
-    check_with(address, names, || match HostsFile::system().names(address) {
-        names if names.is_empty() => Resolver::system().names(address),
-        names => Ok(names),
-    })
+    let check = |resolver: Resolver| {
+        check_with(address, names, || match HostsFile::system().names(address) {
+            names if names.is_empty() => resolver.names(address),
+            names => Ok(names),
+        })
+    };
+    let system = Resolver::system();
+    check(system.clone().with_single_attempt(SHORT_TIMEOUT)).or_else(|_| check(system))
 }
 
 fn check_with(
