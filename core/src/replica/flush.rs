@@ -127,7 +127,7 @@ impl Replica {
         }
         if self.proposals.writes.has_applied() && self.life.take().is_some() {
             self.raft.has_everything();
-            self.storage.forget_origin(effects);
+            self.storage.forget_origin();
         }
         self.advance_repair(effects);
         self.advance_joining(effects);

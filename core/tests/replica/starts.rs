@@ -119,6 +119,25 @@ fn the_record_goes_when_the_log_tells_more() {
     assert!(!has_record(&cluster));
 }
 
+/// Recovery takes damage to WAL records that the `mark` file does not cover for a torn write. Without the
+/// origin file, the member would then serve what is left as if it had caught up.
+#[test]
+fn the_origin_file_stays_until_the_mark_covers_what_replaces_it() {
+    let mut cluster = Cluster::started(3);
+    let has_origin = |cluster: &Cluster| cluster.nodes[&ME].files.contains_key(&File::Origin);
+    assert!(has_origin(&cluster));
+    assert!(cluster.call(ME, put("key", b"own command")).outcome.is_ok());
+    cluster.wait(|cluster| !has_origin(cluster));
+    cluster.kill(ME);
+
+    let files = &mut cluster.nodes.get_mut(&ME).expect("it is a member").files;
+    let segment = files.get_mut(&File::Segment(1)).expect("the WAL has one segment");
+    let command = segment.windows(11).position(|it| it == b"own command").expect("it is logged");
+    segment[command..].fill(0);
+    let error = cluster.try_start(ME).expect_err("the loss is detected");
+    assert!(matches!(error, RecoveryError::Lost { .. }), "{error}");
+}
+
 #[test]
 fn a_record_that_is_damaged_or_anothers_is_named() {
     let steps = steps_of(&flags(7, ME, &[1, 2]));

@@ -8,7 +8,8 @@
 //! state as a checkpoint, and with this record beside it.
 //!
 //! Once the member's log holds a command that the member proposed itself, it has had a leader, and has
-//! everything that was committed earlier. From then on the log is sufficient, and the record is removed.
+//! everything that was committed earlier. From then on the log is sufficient. The record is removed as soon
+//! as the `mark` file would reveal a loss of that command.
 //!
 //! A self-repair (see `recovery::repair`) moves damaged files away to fetch the data from the leader. It
 //! reinitializes the data directory, with a record that says so.

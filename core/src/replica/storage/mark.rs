@@ -372,6 +372,16 @@ impl Notes {
         !self.is_under_way && self.durable_only_copy == self.only_copy
     }
 
+    /// Lets the next note skip the rest of the interval.
+    pub(crate) fn hurry(&mut self) {
+        self.next_at = Instant(0);
+    }
+
+    /// Whether a durable note shows that the WAL has held this record.
+    pub(crate) fn covers(&self, record: u64) -> bool {
+        !self.is_under_way && self.newest.mark.record >= record
+    }
+
     /// See [`Details::is_dispensable`].
     pub(crate) fn set_dispensable(&mut self, is_dispensable: bool) {
         self.details.is_dispensable = is_dispensable;

@@ -60,6 +60,8 @@ pub(super) struct Storage {
     /// The member is about to exit, because the leader's log conflicts with its own at this index.
     overruled_at: Option<Index>,
     notes: Notes,
+    /// The WAL record that has made the `origin` file redundant, until that file is removed.
+    replaces_origin: Option<u64>,
     space: Space,
     /// The WAL segment that is being closed early so that it can be removed.
     leaving: Option<u64>,
@@ -86,6 +88,7 @@ impl Storage {
         let checkpoints = Checkpoints::new(sizes, parts.published, superseded);
         let wal = parts.wal.take().expect("recovery leaves a log to go on with");
         Self {
+            replaces_origin: parts.is_origin_redundant.then(|| wal.mark().record),
             log: LogLane::new(wal, first),
             bulk: BulkLane::new(),
             transfers: Transfers::new(checkpoints, options.snapshot_part_bytes),
@@ -190,6 +193,9 @@ impl Storage {
             "one of two voters cannot repair itself"
         );
         self.notes.set_dispensable(is_dispensable);
+        if self.replaces_origin.take_if(|record| self.notes.covers(*record)).is_some() {
+            self.bulk.submit(Purpose::Removal, Vec::from([DiskOp::Remove(File::Origin)]), effects);
+        }
         self.notes.advance(now, self.log.wal.mark(), &mut self.bulk, effects);
     }
 
@@ -403,10 +409,14 @@ impl Storage {
         self.bulk.submit(Purpose::Removal, ops, effects);
     }
 
-    /// Removes the `origin` file, which records how the member bootstrapped or joined its cluster. The log
-    /// has made it redundant.
-    pub(super) fn forget_origin(&mut self, effects: &mut Effects) {
-        self.bulk.submit(Purpose::Removal, Vec::from([DiskOp::Remove(File::Origin)]), effects);
+    /// Schedules the removal of the `origin` file, which records how the member bootstrapped or joined its
+    /// cluster. The log has made it redundant.
+    ///
+    /// The `mark` file must first cover that log. Otherwise damage to it would look like a torn write, and the
+    /// member would count as caught up with an old or empty state.
+    pub(super) fn forget_origin(&mut self) {
+        self.replaces_origin = Some(self.log.wal.mark().record);
+        self.notes.hurry();
     }
 
     /// Starts to load the received snapshot, and abandons an unfinished checkpoint of the old state.

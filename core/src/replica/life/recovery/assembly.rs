@@ -34,6 +34,8 @@ pub(crate) struct Parts {
     /// The range of this member's starts on this data directory. None once the log holds a command that the
     /// member proposed in one of them.
     pub(crate) life: Option<Life>,
+    /// The `origin` file still exists, although the log has replaced it.
+    pub(crate) is_origin_redundant: bool,
     pub(crate) beginning: Beginning,
     /// The member has moved damaged files away, and has not yet fetched all its data from the leader.
     pub(crate) is_repairing: bool,
@@ -137,9 +139,6 @@ impl Recovery {
             superseded.push(File::Mark);
         }
         let life = life.filter(|_| !self.alone);
-        if self.origin.is_some() && life.is_none() {
-            superseded.push(File::Origin);
-        }
         let restored = raft::Restored {
             hard_state,
             base: published.map(|published| published.at).unwrap_or_default(),
@@ -160,6 +159,7 @@ impl Recovery {
             published,
             superseded,
             life,
+            is_origin_redundant: self.origin.is_some() && life.is_none(),
             beginning,
             is_repairing,
             tenure,
