@@ -60,15 +60,19 @@ impl BackupWorld {
             }
             // Even if backup files were lost, the current state must be restorable again by now.
             let revision = self.model.histories[number].revision;
-            self.demand(Goal::Latest, progress.series, revision).or_else(|violation| {
-                // The cluster may have begun a new series meanwhile, and retention may have deleted the old.
-                let series = self.clusters[number].progress().and_then(|it| it.series);
-                let successor =
-                    series.filter(|it| Some(*it) != progress.series).ok_or(violation)?;
-                self.demand(Goal::Latest, Some(successor), revision)
-            })?;
+            let series = self.series_or_successor(number, progress.series);
+            self.demand(Goal::Latest, series, revision)?;
         }
         (0..4).try_for_each(|_| self.try_any_restore())
+    }
+
+    /// `series`, or the cluster's current one if retention has deleted the full backups of `series`. It does so
+    /// once the cluster has begun a new series.
+    fn series_or_successor(&self, number: usize, series: Option<Series>) -> Option<Series> {
+        let files = self.target.catalog().files_of(series?);
+        let has_full = files.iter().any(|name| name.contains("-full-"));
+        let current = self.clusters[number].progress().and_then(|it| it.series);
+        current.filter(|_| !has_full).or(series)
     }
 
     /// Waits until two verifications of the backup have finished, because the first may have begun before

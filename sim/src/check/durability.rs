@@ -20,6 +20,8 @@ use crate::disk::records::{self, Record};
 #[derive(Debug, Default)]
 struct Synced {
     hard_state: HardState,
+    /// The number of the first record with this hard state.
+    hard_state_record: u64,
     /// Everything up to here is committed, and is in a snapshot or in the log.
     floor: Index,
     /// The terms of the entries after `floor`.
@@ -76,7 +78,9 @@ impl Synced {
         self.is_open = record.hard_state != self.hard_state
             || !record.terms.is_empty()
             || record.durable_before + 1 < record.sequence;
-        self.hard_state = record.hard_state;
+        if record.hard_state != self.hard_state {
+            (self.hard_state, self.hard_state_record) = (record.hard_state, record.sequence);
+        }
         if let Some(base) = record.reset {
             (self.floor, self.terms) = (self.floor.max(base), Vec::new());
         }
@@ -177,10 +181,21 @@ impl Durability {
         if replica.is_repairing() { Ok(()) } else { disk.check_log(replica.id(), replica.raft()) }
     }
 
-    /// Whether a recovered replica lacks the term or vote that its member had synced.
-    pub(crate) fn has_lost_vote(&self, replica: &Replica) -> bool {
-        let disk = self.members.get(&replica.id());
-        disk.is_some_and(|disk| disk.check_vote(replica.id(), replica.raft()).is_err())
+    /// Whether a recovered replica lacks a term or vote that its member had synced after the record `marked`.
+    pub(crate) fn has_lost_unmarked_vote(&self, replica: &Replica, marked: Option<u64>) -> bool {
+        self.members.get(&replica.id()).is_some_and(|disk| {
+            marked < Some(disk.hard_state_record)
+                && disk.check_vote(replica.id(), replica.raft()).is_err()
+        })
+    }
+
+    /// Lets a member discard a leader's snapshot that its WAL does not refer to yet, and continue with its old
+    /// log, which ends at `last`. The entries after that log were committed without this member.
+    pub(crate) fn excuse_snapshot(&mut self, member: MemberId, last: Index) {
+        if let Some(disk) = self.members.get_mut(&member).filter(|disk| disk.floor > last) {
+            disk.lost_up_to = disk.lost_up_to.max(disk.last());
+            (disk.floor, disk.terms) = (last, Vec::new());
+        }
     }
 
     /// Checks a starting member, and resets what is tracked of its disk. If the disk `may_have_lost` data,
@@ -194,6 +209,7 @@ impl Durability {
         let uncommitted = raft.commit_index().0 + 1..=raft.last().index.0;
         *disk = Synced {
             hard_state: raft.hard_state(),
+            hard_state_record: disk.hard_state_record,
             floor: raft.commit_index(),
             terms: uncommitted.filter_map(|at| Some(raft.entry(Index(at))?.term)).collect(),
             lost_up_to: disk.lost_up_to.max(lost),

@@ -7,6 +7,7 @@ use std::mem;
 use std::time::Duration;
 
 use quorra_core::disk::{DiskOp, File};
+use quorra_core::raft::Index;
 
 use super::file::Image;
 use super::records::{self, FIRST_OFFSET};
@@ -109,6 +110,21 @@ impl Disk {
         images.flat_map(records).collect()
     }
 
+    /// The newest WAL record that an intact slot of the `mark` file shows to be durable.
+    pub(crate) fn marked_record(&self) -> Option<u64> {
+        let image = self.files.get(&File::Mark)?.published.as_ref()?;
+        image.synced().chunks(512).filter_map(records::marked).max()
+    }
+
+    /// The end of the log in the WAL, if a snapshot beyond it is damaged.
+    pub(crate) fn end_before_damaged_snapshot(&self) -> Option<Index> {
+        let last = self.records().last()?.1.last_index();
+        let mut damaged =
+            self.files.iter().filter(|(_, it)| it.published.as_ref().is_some_and(Image::is_rotten));
+        let is_beyond = |file: &File| matches!(file, File::Checkpoint(index) if *index > last.0);
+        damaged.any(|(file, _)| is_beyond(file)).then_some(last)
+    }
+
     /// Truncates the newest WAL records of a stopped member. Does nothing and returns false if there are too
     /// few records, or no `mark` file yet to show that a WAL exists.
     pub(crate) fn truncate_log(&mut self) -> bool {
@@ -142,11 +158,6 @@ impl Disk {
         if let Some(image) = self.files.get_mut(file).and_then(|slot| slot.published.as_mut()) {
             image.flip(place.start + self.chance.index(place.len()), &mut self.chance);
         }
-        // Until the WAL refers to a leader's snapshot, a start may discard a damaged one and continue with the
-        // old log. The entries after that log were committed without this member.
-        let logged = records.iter().map(|(_, record)| record.last_index().0).max();
-        self.may_have_lost |=
-            matches!(file, File::Checkpoint(index) if logged.is_some_and(|last| last < *index));
         self.has_suffered = true;
         self.struck.push(Fault::FlippedBit);
     }

@@ -81,6 +81,8 @@ pub(crate) fn check_recovery(
     let was_damaged = disk.is_damaged();
     let ledger = stage.consensus.ledger();
     let intact = was_damaged.then(|| salvage::before_start(seat, disk, ledger)).transpose()?;
+    let marked = disk.marked_record();
+    let old_log_end = was_damaged.then(|| disk.end_before_damaged_snapshot()).flatten();
     let recovered = recover(disk);
     intact.map_or(Ok(()), |intact| salvage::after_start(seat, disk, intact, ledger))?;
     let mut replica = match recovered {
@@ -102,10 +104,13 @@ pub(crate) fn check_recovery(
             format!("m{seat} repairs itself, although the other voters have never been a quorum")
         })?;
     }
-    // No member can notice that a disk has erased its newest synced records before the `mark` file covered
-    // them. It may then vote again. A term must still have only one leader.
-    if disk.may_have_lost() && stage.shared.durability.has_lost_vote(&replica) {
-        stage.consensus.forgets(id);
+    // No member can notice that its disk has erased synced records that the `mark` file did not cover yet. It
+    // may then vote again. A term must still have only one leader.
+    if disk.may_have_lost() && stage.shared.durability.has_lost_unmarked_vote(&replica, marked) {
+        stage.consensus.forgets_votes_after(id, replica.raft().hard_state());
+    }
+    if let Some(last) = old_log_end {
+        stage.shared.durability.excuse_snapshot(id, last);
     }
     stage.shared.durability.started(&replica, disk.may_have_lost() || is_forced)?;
     // An initial member belongs to its cluster from the first entry on, however late it starts.
