@@ -92,6 +92,7 @@ fn a_member_goes_by_what_it_began_with() {
                     assert_eq!(status.cluster, counts_now.cluster, "{case}");
                     let found = replica.membership().members.keys().map(|id| id.0);
                     assert_eq!(found.collect::<Vec<_>>(), members, "{case}");
+                    assert_eq!(replica.has_joined(), forced && has_entries, "{case}");
                     counts[usize::from(is_there(File::Origin)) + usize::from(has_entries)] += 1;
                 }
                 Err(error) => {

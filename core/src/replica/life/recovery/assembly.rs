@@ -138,7 +138,7 @@ impl Recovery {
         if self.remembered.is_none() && self.found.iter().any(|found| found.file == File::Mark) {
             superseded.push(File::Mark);
         }
-        let life = life.filter(|_| !self.alone);
+        let life = life.filter(|_| !is_forced);
         let restored = raft::Restored {
             hard_state,
             base: published.map(|published| published.at).unwrap_or_default(),
