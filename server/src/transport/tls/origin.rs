@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorra_net::host::Identity;
 
-use crate::transport::dns::{self, DnsError, HostsFile, Resolver};
+use crate::transport::dns::{self, DnsError, HostsFile, Reason, Resolver};
 
 /// How long the first reverse lookup waits for each name server. With the system's timeout, a server that is
 /// down would outlast the peer's handshake.
@@ -16,14 +16,18 @@ const SHORT_TIMEOUT: Duration = Duration::from_millis(200);
 /// Accepts `address` if its reverse lookup matches a DNS name or wildcard of the certificate, or if one of
 /// those names resolves to it. The caller has already compared the IP addresses.
 pub(crate) fn check(address: IpAddr, names: &Identity) -> Result<(), String> {
-    let check = |resolver: Resolver| {
-        check_with(address, names, || match HostsFile::system().names(address) {
-            names if names.is_empty() => resolver.names(address),
-            names => Ok(names),
-        })
-    };
-    let system = Resolver::system();
-    check(system.clone().with_single_attempt(SHORT_TIMEOUT)).or_else(|_| check(system))
+    let (listed, system) = (HostsFile::system().names(address), Resolver::system());
+    if !listed.is_empty() || names.dns_names.is_empty() {
+        return check_with(address, names, || Ok(listed));
+    }
+    let patient = || system.names(address);
+    match system.clone().with_single_attempt(SHORT_TIMEOUT).names(address) {
+        Err(DnsError { reason: Reason::Unreachable(_), .. }) => check_with(address, names, patient),
+        // This answer may be from a later server, which knows less than a slow first one.
+        quick => {
+            check_with(address, names, || quick).or_else(|_| check_with(address, names, patient))
+        }
+    }
 }
 
 fn check_with(
