@@ -20,8 +20,8 @@ use crate::disk::records::{self, Record};
 #[derive(Debug, Default)]
 struct Synced {
     hard_state: HardState,
-    /// The number of the first record with this hard state.
-    hard_state_record: u64,
+    /// Each hard state since the member's start, with the number of its first record.
+    hard_states: Vec<(u64, HardState)>,
     /// Everything up to here is committed, and is in a snapshot or in the log.
     floor: Index,
     /// The terms of the entries after `floor`.
@@ -79,8 +79,9 @@ impl Synced {
             || !record.terms.is_empty()
             || record.durable_before + 1 < record.sequence;
         if record.hard_state != self.hard_state {
-            (self.hard_state, self.hard_state_record) = (record.hard_state, record.sequence);
+            self.hard_states.push((record.sequence, record.hard_state));
         }
+        self.hard_state = record.hard_state;
         if let Some(base) = record.reset {
             (self.floor, self.terms) = (self.floor.max(base), Vec::new());
         }
@@ -96,9 +97,7 @@ impl Synced {
 
     fn check_vote(&self, member: MemberId, raft: &Raft) -> Verdict {
         let (synced, found) = (self.hard_state, raft.hard_state());
-        let is_kept = found.term > synced.term
-            || found.term == synced.term && (synced.vote.is_none() || synced.vote == found.vote);
-        Rule::Restart.require(is_kept, || {
+        Rule::Restart.require(keeps(found, synced), || {
             format!("{member} had synced {}, and restarts with {}", vote(synced), vote(found))
         })
     }
@@ -126,6 +125,12 @@ impl Synced {
             format!("{member} had synced commit index {synced}, and restarts with {found}")
         })
     }
+}
+
+/// Whether `found` is the hard state `synced`, or a later one.
+fn keeps(found: HardState, synced: HardState) -> bool {
+    found.term > synced.term
+        || found.term == synced.term && (synced.vote.is_none() || synced.vote == found.vote)
 }
 
 fn vote(HardState { term, vote }: HardState) -> String {
@@ -181,12 +186,12 @@ impl Durability {
         if replica.is_repairing() { Ok(()) } else { disk.check_log(replica.id(), replica.raft()) }
     }
 
-    /// Whether a recovered replica lacks a term or vote that its member had synced after the record `marked`.
+    /// Whether a recovered replica lacks a synced term or vote, but only from after the record `marked`.
     pub(crate) fn has_lost_unmarked_vote(&self, replica: &Replica, marked: Option<u64>) -> bool {
-        self.members.get(&replica.id()).is_some_and(|disk| {
-            marked < Some(disk.hard_state_record)
-                && disk.check_vote(replica.id(), replica.raft()).is_err()
-        })
+        let Some(disk) = self.members.get(&replica.id()) else { return false };
+        let floor = disk.hard_states.iter().rfind(|(record, _)| Some(*record) <= marked);
+        let found = replica.raft().hard_state();
+        !keeps(found, disk.hard_state) && floor.is_none_or(|(_, floor)| keeps(found, *floor))
     }
 
     /// Lets a member discard a leader's snapshot that its WAL does not refer to yet, and continue with its old
@@ -209,7 +214,7 @@ impl Durability {
         let uncommitted = raft.commit_index().0 + 1..=raft.last().index.0;
         *disk = Synced {
             hard_state: raft.hard_state(),
-            hard_state_record: disk.hard_state_record,
+            hard_states: Vec::from([(0, raft.hard_state())]),
             floor: raft.commit_index(),
             terms: uncommitted.filter_map(|at| Some(raft.entry(Index(at))?.term)).collect(),
             lost_up_to: disk.lost_up_to.max(lost),

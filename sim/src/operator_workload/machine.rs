@@ -189,7 +189,10 @@ impl OperatorWorld {
                     self.ledger.branched(at, self.fleet.now);
                     let member =
                         self.fleet.machines[at].replica().map(quorra_core::replica::Replica::id);
-                    self.availability.forced(history.map(|it| it.id), service.history.zip(member));
+                    // A forced start also applies uncommitted entries. If the cluster key is among them, this
+                    // member has never shown the history that it leaves.
+                    let parent = service.history.or_else(|| Some(history?.parent?.id));
+                    self.availability.forced(history.map(|it| it.id), parent.zip(member));
                 }
                 if let Some(promotion) = promotion {
                     let (link, newcomer) =
