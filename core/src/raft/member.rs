@@ -16,8 +16,8 @@ use super::next::{Campaign, Next};
 use super::role::Role;
 use super::state::Common;
 use super::{
-    Configuration, Entry, EntryKind, Index, LogBatch, Message, Notice, Options, Output, Position,
-    ReadContext, Refused, Restored, SnapshotId, Term, ballot,
+    Configuration, Entry, EntryKind, HardState, Index, LogBatch, Message, Notice, Options, Output,
+    Position, ReadContext, Refused, Restored, SnapshotId, Term, ballot,
 };
 use crate::disk::Ticket;
 use crate::identity::MemberId;
@@ -50,6 +50,14 @@ impl Raft {
             follower.hurry();
         }
         Self { state, role: Role::Follower(follower) }
+    }
+
+    /// Starts with this term and vote instead of the recovered ones, which must not be newer. They count as
+    /// durable only once they have been written again.
+    pub(crate) fn rewrite_hard_state(&mut self, hard_state: HardState) {
+        assert!(hard_state.term >= self.state.term(), "terms never go back");
+        self.state.hard_state = hard_state;
+        self.state.writes.forget_vote();
     }
 
     /// Handles a message from a peer.
@@ -208,8 +216,9 @@ impl Raft {
         let is_due = self.role.patience().is_some_and(|deadline| deadline <= now);
         if is_due && !self.state.writes.holds(self.state.hard_state) {
             // No campaign starts while the term or vote is being written, but a follower still forgets
-            // its unresponsive leader.
+            // its unresponsive leader. A sole voter has no reason to wait.
             match self.role {
+                Role::Follower(_) if self.state.configuration.is_sole_voter(self.state.id()) => {}
                 Role::Follower(_) => self.follow(now, self.state.term(), None, out),
                 _ => self.role.wait_for_disks(&mut self.state, now),
             }

@@ -63,6 +63,11 @@ impl Writes {
         }
     }
 
+    /// Counts the recovered vote as not yet written.
+    pub(super) fn forget_vote(&mut self) {
+        (self.handed.vote, self.durable.vote) = (None, None);
+    }
+
     /// The log is durable up to here.
     pub(super) fn durable_index(&self) -> Index {
         self.durable_index

@@ -180,6 +180,9 @@ impl Replica {
         clock.stored_lag = parts.remembered.unwrap_or_default().clock_lag;
         clock.on_entries(now.monotonic, &restored.tail, recovered.term);
         let mut raft = Raft::new(raft_options, restored, now.monotonic, random);
+        if let Some(hard_state) = parts.rewritten {
+            raft.rewrite_hard_state(hard_state);
+        }
         if state.membership().removed.contains(&identity.member) {
             raft.removed();
         }

@@ -27,6 +27,10 @@
 //! empty record. If the newest record is lost before that, the loss is detected through the peers, which
 //! remember what this member acknowledged.
 //!
+//! **A new term or vote is repeated.** No peer can restore a forgotten vote. So empty records after its batch
+//! carry it into the next disk block, in the same write. If either block is damaged, recovery still finds it,
+//! even in a tail that it drops.
+//!
 //! **Every start opens a new segment.** A dropped tail is never overwritten, because a later recovery
 //! could mistake its remains for newer records. The first record of the new segment continues the
 //! numbering and the checksum chain from the last valid record. The leftover records are harmless:

@@ -369,6 +369,8 @@ pub(super) fn reseal(bytes: &[u8], segment: u64, mut chain: (u64, u32)) -> (Vec<
 pub(super) struct Searched {
     /// The largest `durable_before` of the headers that were found.
     pub(super) promised: u64,
+    /// The term and vote of the last header that was found.
+    pub(super) hard_state: Option<HardState>,
     /// The number of bytes to advance by. Any remaining input is shorter than a header.
     pub(super) bytes: usize,
     /// Whether any non-zero byte was found.
@@ -394,6 +396,7 @@ pub(super) fn search(bytes: &[u8], segment: u64, offset: u64) -> Searched {
         let step = match RecordHeader::decode(rest) {
             Ok((header, _)) if header.segment == segment && header.offset == here => {
                 searched.promised = searched.promised.max(header.durable_before);
+                searched.hard_state = Some(header.hard_state);
                 usize::try_from(header.length).unwrap_or(0).max(RECORD_HEADER_BYTES)
             }
             _ => ALIGNMENT,

@@ -120,6 +120,8 @@ pub struct Recovery {
     promised: u64,
     /// Whether any non-zero byte follows `stop`.
     leftover: bool,
+    /// See [`Self::dropped_hard_state`].
+    dropped_hard_state: Option<HardState>,
     /// See [`Self::upcoming`].
     upcoming: Option<DiskRead>,
     /// The search for the oldest segments that need not be read. When it ends, its result is in `skipped`.
@@ -168,6 +170,7 @@ impl Recovery {
             stop: None,
             promised: 0,
             leftover: false,
+            dropped_hard_state: None,
             upcoming: None,
             covered: None,
             skipped: Vec::new(),
@@ -179,6 +182,12 @@ impl Recovery {
     pub(crate) fn skip_covered(&mut self, checkpoint: Position, mark: Mark) {
         let durable = self.listed.iter().copied().filter(|segment| *segment < mark.segment);
         self.covered = Some(Covered::new(checkpoint, durable.collect()));
+    }
+
+    /// After [`Step::Done`]: the term and vote of the last intact header in the dropped tail. The member may
+    /// have acted on them, if that tail was synced and then damaged.
+    pub(crate) fn dropped_hard_state(&self) -> Option<HardState> {
+        self.dropped_hard_state
     }
 
     /// After [`Step::Committed`]: the read that the next step asks for, if there is one.
@@ -362,6 +371,7 @@ impl Recovery {
         };
         self.stop = None;
         self.leftover = false;
+        self.dropped_hard_state = None;
         Ok(Progress::At(cursor))
     }
 
@@ -408,6 +418,7 @@ impl Recovery {
         let found = record::search(&bytes, cursor.segment, cursor.offset);
         self.promised = self.promised.max(found.promised);
         self.leftover |= found.any;
+        self.dropped_hard_state = found.hard_state.or(self.dropped_hard_state);
         cursor.advance(wide(found.bytes));
         Progress::At(cursor)
     }

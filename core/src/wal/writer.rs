@@ -20,6 +20,11 @@ use crate::raft::{Entry, HardState, Index, LogBatch, Position};
 /// A batch is split into records of about this size, so that fetching one entry never needs a large
 /// read. A single entry may exceed it.
 const RECORD_BYTES_TARGET: usize = 256 << 10;
+/// The size of a disk block, which is damaged as a whole.
+const BLOCK_BYTES: usize = 4_096;
+/// How many empty records repeat a new term or vote. No block holds parts of both the header of the batch and
+/// the last of them.
+const REPEATS: usize = BLOCK_BYTES.div_ceil(RECORD_HEADER_BYTES) + 1;
 
 /// The WAL writer: encodes batches as disk writes, and tracks where entries are stored.
 ///
@@ -136,7 +141,12 @@ impl Wal {
     /// The space that a batch takes, in bytes.
     #[must_use]
     pub fn space_of(&self, batch: &LogBatch) -> u64 {
-        pieces(&batch.entries).map(|entries| wide(record::record_bytes(entries))).sum()
+        Self::space_with(batch, false)
+    }
+
+    /// The space that [`Self::append_with`] takes.
+    pub(crate) fn space_with(batch: &LogBatch, repeats: bool) -> u64 {
+        records(batch, repeats).map(|entries| wide(record::record_bytes(entries))).sum()
     }
 
     /// Returns bulk-lane operations that preallocate `wanted` bytes, or the usual distance ahead of the
@@ -166,11 +176,16 @@ impl Wal {
 
     /// Encodes a batch that fits [`Self::room`]: operations of the log lane, in order.
     pub fn append(&mut self, batch: &LogBatch) -> Vec<DiskOp> {
-        let space = self.space_of(batch);
+        self.append_with(batch, false)
+    }
+
+    /// Like [`Self::append`]. With `repeats`, a new term or vote is repeated in the next disk block.
+    pub(crate) fn append_with(&mut self, batch: &LogBatch, repeats: bool) -> Vec<DiskOp> {
+        let space = Self::space_with(batch, repeats);
         self.begin(batch);
         let (segment, offset) = self.segments.take(space, self.newest.sequence + 1);
         let mut bytes = BytesMut::with_capacity(usize::try_from(space).unwrap_or(0));
-        for entries in pieces(&batch.entries) {
+        for entries in records(batch, repeats) {
             let at = offset + wide(bytes.len());
             self.append_record(&mut bytes, segment, at, entries);
         }
@@ -398,6 +413,12 @@ impl Wal {
         let oldest = self.in_flight.front().map_or(newest.sequence + 1, |(_, mark)| mark.record);
         assert!(newest.durable < oldest, "what is in flight is not durable");
     }
+}
+
+/// The entries of each record that [`Wal::append_with`] writes.
+fn records(batch: &LogBatch, repeats: bool) -> impl Iterator<Item = &[Entry]> {
+    let count = if repeats && batch.hard_state.is_some() { REPEATS } else { 0 };
+    pieces(&batch.entries).chain(core::iter::repeat_n(&[][..], count))
 }
 
 /// The entries of each record of a batch, in order; one record even if there are none.

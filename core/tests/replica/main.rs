@@ -16,6 +16,7 @@ mod memory;
 mod only_copy;
 mod salvage;
 mod starts;
+mod votes;
 
 use bytes::Bytes;
 use cluster::Cluster;

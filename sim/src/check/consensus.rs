@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use quorra_core::identity::MemberId;
 use quorra_core::plant::Bug;
-use quorra_core::raft::{Entry, HardState, Index, Message, Term};
+use quorra_core::raft::{Entry, Index, Message, Term};
 use quorra_core::store::membership::Membership as Shown;
 
 use super::membership::Membership;
@@ -299,14 +299,6 @@ impl Consensus {
     pub fn forgets(&mut self, member: MemberId) {
         self.members.remove(&member);
         self.votes.retain(|(voter, _), _| *voter != member);
-    }
-
-    /// Forgets the votes and terms of a member that are newer than the hard state that it has `kept`.
-    pub(crate) fn forgets_votes_after(&mut self, member: MemberId, kept: HardState) {
-        let is_kept = |term: Term| term < kept.term || term == kept.term && kept.vote.is_some();
-        self.votes.retain(|(voter, term), _| *voter != member || is_kept(*term));
-        let seen = self.members.entry(member).or_default();
-        seen.claimed_term = seen.claimed_term.min(kept.term);
     }
 
     /// Checks a run without faults, which may have elections only at the start.

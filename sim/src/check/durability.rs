@@ -20,8 +20,6 @@ use crate::disk::records::{self, Record};
 #[derive(Debug, Default)]
 struct Synced {
     hard_state: HardState,
-    /// Each hard state since the member's start, with the number of its first record.
-    hard_states: Vec<(u64, HardState)>,
     /// Everything up to here is committed, and is in a snapshot or in the log.
     floor: Index,
     /// The terms of the entries after `floor`.
@@ -78,9 +76,6 @@ impl Synced {
         self.is_open = record.hard_state != self.hard_state
             || !record.terms.is_empty()
             || record.durable_before + 1 < record.sequence;
-        if record.hard_state != self.hard_state {
-            self.hard_states.push((record.sequence, record.hard_state));
-        }
         self.hard_state = record.hard_state;
         if let Some(base) = record.reset {
             (self.floor, self.terms) = (self.floor.max(base), Vec::new());
@@ -186,14 +181,6 @@ impl Durability {
         if replica.is_repairing() { Ok(()) } else { disk.check_log(replica.id(), replica.raft()) }
     }
 
-    /// Whether a recovered replica lacks a synced term or vote, but only from after the record `marked`.
-    pub(crate) fn has_lost_unmarked_vote(&self, replica: &Replica, marked: Option<u64>) -> bool {
-        let Some(disk) = self.members.get(&replica.id()) else { return false };
-        let floor = disk.hard_states.iter().rfind(|(record, _)| Some(*record) <= marked);
-        let found = replica.raft().hard_state();
-        !keeps(found, disk.hard_state) && floor.is_none_or(|(_, floor)| keeps(found, *floor))
-    }
-
     /// Lets a member discard a leader's snapshot that its WAL does not refer to yet, and continue with its old
     /// log, which ends at `last`. The entries after that log were committed without this member.
     pub(crate) fn excuse_snapshot(&mut self, member: MemberId, last: Index) {
@@ -214,7 +201,6 @@ impl Durability {
         let uncommitted = raft.commit_index().0 + 1..=raft.last().index.0;
         *disk = Synced {
             hard_state: raft.hard_state(),
-            hard_states: Vec::from([(0, raft.hard_state())]),
             floor: raft.commit_index(),
             terms: uncommitted.filter_map(|at| Some(raft.entry(Index(at))?.term)).collect(),
             lost_up_to: disk.lost_up_to.max(lost),

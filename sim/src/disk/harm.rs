@@ -110,12 +110,6 @@ impl Disk {
         images.flat_map(records).collect()
     }
 
-    /// The newest WAL record that an intact slot of the `mark` file shows to be durable.
-    pub(crate) fn marked_record(&self) -> Option<u64> {
-        let image = self.files.get(&File::Mark)?.published.as_ref()?;
-        image.synced().chunks(512).filter_map(records::marked).max()
-    }
-
     /// The end of the log in the WAL, if a snapshot beyond it is damaged.
     pub(crate) fn end_before_damaged_snapshot(&self) -> Option<Index> {
         let last = self.records().last()?.1.last_index();

@@ -40,15 +40,6 @@ pub(crate) fn read(bytes: &[u8], start: usize) -> impl Iterator<Item = Record> {
     std::iter::successors(read_one(bytes, start), |last| read_one(bytes, last.place.end))
 }
 
-/// The record number in a slot of the `mark` file, as `core/src/replica/storage/mark.rs` documents it. None if
-/// the slot is damaged.
-pub(crate) fn marked(slot: &[u8]) -> Option<u64> {
-    const ROLLBACK_GUARD: u64 = 1 << 62;
-    let (fields, rest) = slot.split_at_checked(48)?;
-    let is_intact = crc32c::crc32c(fields) == u32::from_le_bytes(*rest.first_chunk()?);
-    is_intact.then_some(u64::from_le_bytes(*fields[16..].first_chunk()?) & !ROLLBACK_GUARD)
-}
-
 fn read_one(bytes: &[u8], start: usize) -> Option<Record> {
     let record = bytes.get(start..).filter(|record| record.starts_with(b"QREC"))?;
     let short = |at: usize| Some(u32::from_le_bytes(*record.get(at..)?.first_chunk()?) as usize);

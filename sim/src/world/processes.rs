@@ -81,7 +81,6 @@ pub(crate) fn check_recovery(
     let was_damaged = disk.is_damaged();
     let ledger = stage.consensus.ledger();
     let intact = was_damaged.then(|| salvage::before_start(seat, disk, ledger)).transpose()?;
-    let marked = disk.marked_record();
     let old_log_end = was_damaged.then(|| disk.end_before_damaged_snapshot()).flatten();
     let recovered = recover(disk);
     intact.map_or(Ok(()), |intact| salvage::after_start(seat, disk, intact, ledger))?;
@@ -103,11 +102,6 @@ pub(crate) fn check_recovery(
         Rule::LastCopy.require(stage.shared.dispensable.contains(&id), || {
             format!("m{seat} repairs itself, although the other voters have never been a quorum")
         })?;
-    }
-    // No member can notice that its disk has erased synced records that the `mark` file did not cover yet. It
-    // may then vote again. A term must still have only one leader.
-    if disk.may_have_lost() && stage.shared.durability.has_lost_unmarked_vote(&replica, marked) {
-        stage.consensus.forgets_votes_after(id, replica.raft().hard_state());
     }
     if let Some(last) = old_log_end {
         stage.shared.durability.excuse_snapshot(id, last);

@@ -101,6 +101,8 @@ pub struct Recovery {
     /// The newest checkpoint that was skipped as damaged.
     damage: Option<Damage>,
     dropped: Option<wal::Tail>,
+    /// The newest term and vote in that tail.
+    dropped_hard_state: Option<HardState>,
 }
 
 enum Stage {
@@ -174,6 +176,7 @@ impl Recovery {
             stage,
             damage: None,
             dropped: None,
+            dropped_hard_state: None,
         }
     }
 
@@ -566,6 +569,7 @@ impl Recovery {
                 }
                 wal::Step::Done(mut recovered) => {
                     self.dropped = recovered.dropped;
+                    self.dropped_hard_state = replaying.log.dropped_hard_state();
                     self.check_end(recovered.wal.mark())?;
                     if Bug::TrustedCache.is_planted() {
                         recovered.unproven.clear();

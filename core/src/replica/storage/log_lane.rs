@@ -64,16 +64,26 @@ impl LogLane {
     /// Writes the held batches that fit in the preallocated space.
     pub(crate) fn write_held(&mut self, effects: &mut Effects) {
         while let Some((ticket, batch)) = self.held.front() {
-            if self.wal.space_of(batch) > self.wal.room() {
+            if self.space_of(batch) > self.wal.room() {
                 break;
             }
             let ticket = *ticket;
-            let ops = self.wal.append(batch);
+            let ops = self.wal.append_with(batch, self.repeats_votes());
             self.held.pop_front();
             self.appends += 1;
             self.flight.push_back((ticket, self.appends));
             effects.push(Effect::Disk(Lane::Log, ticket, ops));
         }
+    }
+
+    /// Whether a new term or vote is written to two disk blocks. On a full disk, the last space is left for
+    /// more elections and for deletions.
+    fn repeats_votes(&self) -> bool {
+        !self.is_full()
+    }
+
+    fn space_of(&self, batch: &LogBatch) -> u64 {
+        Wal::space_with(batch, self.repeats_votes())
     }
 
     /// Everything up to this ticket is durable.
@@ -114,7 +124,7 @@ impl LogLane {
             return Vec::new();
         }
         self.retry_at = None;
-        let wanted = self.held.front().map_or(0, |(_, batch)| self.wal.space_of(batch));
+        let wanted = self.held.front().map_or(0, |(_, batch)| self.space_of(batch));
         self.wal.prepare(wanted)
     }
 

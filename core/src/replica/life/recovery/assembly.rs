@@ -10,8 +10,9 @@ use super::replayed::{Replayed, apply_fully};
 use super::{Former, Recovery, RecoveryError, RecoveryStep, Stage, alone};
 use crate::disk::File;
 use crate::history::Foundation;
+use crate::limits::TERM_STEP_MAX;
 use crate::plant::Bug;
-use crate::raft::{self, Index, LogBatch, Position};
+use crate::raft::{self, HardState, Index, LogBatch, Position};
 use crate::replica::Replica;
 use crate::replica::life::lineage::Beginning;
 use crate::replica::life::origin::{self, Bootstrap, FIRST_TERM, Life, Origin};
@@ -27,6 +28,8 @@ pub(crate) struct Parts {
     pub(crate) wal: Option<Wal>,
     pub(crate) remembered: Option<Remembered>,
     pub(crate) restored: raft::Restored,
+    /// The term and vote that must be written again, because the end of the WAL was dropped.
+    pub(crate) rewritten: Option<HardState>,
     pub(crate) state: State,
     pub(crate) applied: Position,
     pub(crate) published: Option<Published>,
@@ -57,6 +60,16 @@ impl Recovery {
         };
         let is_native = self.origin.is_some() || self.restored.is_some();
         Tenure { provenance, is_native, ..Tenure::default() }
+    }
+
+    /// If the end of the WAL was dropped: the newer of its term and vote, and those that were `kept`.
+    fn hard_state_despite_tail(&self, kept: HardState) -> Option<HardState> {
+        // A client can imitate a record header in a value, so the term has the same limit as in a message.
+        let is_newer = |it: &HardState| {
+            (it.term, it.vote.is_some()) > (kept.term, kept.vote.is_some())
+                && it.term.0 - kept.term.0 <= TERM_STEP_MAX
+        };
+        self.dropped.map(|_| self.dropped_hard_state.filter(is_newer).unwrap_or(kept))
     }
 
     /// Builds the replica. An initial member with an empty log gets its bootstrap entries. A joining member
@@ -104,7 +117,7 @@ impl Recovery {
         let is_anew = wal.mark().record == 0 && applied.index > Index(0);
         let is_forced = first.is_none() && self.alone;
         if is_forced {
-            let term = hard_state.term.next();
+            let term = self.hard_state_despite_tail(hard_state).unwrap_or(hard_state).term.next();
             for entry in uncommitted.drain(..).take_while(|it| alone::keeps(it, identity.member)) {
                 apply_fully(&mut state, &entry)?;
                 applied = Position { term: entry.term, index: entry.index };
@@ -154,6 +167,7 @@ impl Recovery {
             wal: Some(wal),
             remembered: self.remembered,
             restored,
+            rewritten: self.hard_state_despite_tail(hard_state),
             state,
             applied,
             published,

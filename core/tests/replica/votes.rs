@@ -1,0 +1,80 @@
+//! A member's term and vote survive damage to the newest WAL records, which looks like a torn write.
+
+use std::collections::BTreeMap;
+
+use quorra_core::disk::File;
+use quorra_core::identity::MemberId;
+use quorra_core::raft::{self, HardState};
+use quorra_core::replica::{Input, Message};
+use quorra_core::time::Duration;
+
+use crate::cluster::Cluster;
+use crate::members::pass;
+
+const BLOCK_BYTES: usize = 4_096;
+const WAL: File = File::Segment(1);
+
+fn wal(cluster: &mut Cluster, id: MemberId) -> &mut Vec<u8> {
+    cluster.nodes.get_mut(&id).and_then(|node| node.files.get_mut(&WAL)).expect("it has a WAL")
+}
+
+fn raft(cluster: &Cluster, id: MemberId) -> &raft::Raft {
+    cluster.nodes[&id].replica.as_ref().expect("it runs").raft()
+}
+
+/// Makes a follower vote in the next term, and kills it. Returns that member and its vote.
+fn vote_and_crash(cluster: &mut Cluster) -> (MemberId, HardState) {
+    let leader = cluster.leader();
+    let others = Vec::from_iter(cluster.nodes.keys().copied().filter(|id| Some(*id) != leader));
+    let (voter, candidate) = (others[0], others[1]);
+    let (term, last) = (raft(cluster, voter).term().next(), raft(cluster, voter).last());
+    let request = raft::Message::RequestVote {
+        term,
+        pre: false,
+        transfer: true,
+        last_index: last.index,
+        last_term: last.term,
+    };
+    cluster.input(voter, Input::Peer(candidate, Message::Raft(request)));
+    cluster.input(voter, Input::Flush);
+    cluster.kill(voter);
+    (voter, HardState { term, vote: Some(candidate) })
+}
+
+#[test]
+fn a_vote_survives_the_loss_of_any_block_of_its_write() {
+    // Where a block ends, counted from the start of the write.
+    for end in
+        [8, 112, 120, 2_000, BLOCK_BYTES, BLOCK_BYTES + 104, BLOCK_BYTES + 112, 2 * BLOCK_BYTES]
+    {
+        let mut cluster = Cluster::started(3);
+        pass(&mut cluster, Duration::from_secs(2));
+        let used = |content: &[u8]| content.iter().rposition(|byte| *byte != 0).unwrap_or(0);
+        let before =
+            BTreeMap::from_iter(cluster.nodes.iter().map(|(id, it)| (*id, used(&it.files[&WAL]))));
+        let (voter, voted) = vote_and_crash(&mut cluster);
+        let content = wal(&mut cluster, voter);
+        let skipped = content[before[&voter]..].windows(4).position(|it| it == b"QREC");
+        let written = &mut content[before[&voter] + skipped.expect("it has voted")..];
+        written.iter_mut().take(end).skip(end.saturating_sub(BLOCK_BYTES)).for_each(|it| *it = 0);
+        for _ in 0..2 {
+            cluster.start(voter);
+            assert_eq!(raft(&cluster, voter).hard_state(), voted, "{end}");
+            cluster.kill(voter);
+        }
+    }
+}
+
+#[test]
+fn a_sole_voter_whose_newest_write_was_torn_leads_without_an_election_timeout() {
+    let mut cluster = Cluster::started(1);
+    let id = MemberId(1);
+    pass(&mut cluster, Duration::from_secs(2));
+    cluster.kill(id);
+    let content = wal(&mut cluster, id);
+    let end = content.iter().rposition(|byte| *byte != 0).expect("it has records");
+    content[end + 200] = 1;
+    cluster.start(id);
+    pass(&mut cluster, Duration::from_millis(100));
+    assert_eq!(cluster.leader(), Some(id));
+}
