@@ -145,6 +145,42 @@ fn a_watcher_that_reads_slowly_costs_nothing_and_misses_nothing() {
 }
 
 #[test]
+fn a_compaction_does_not_cancel_a_slow_watch_that_has_read_all_its_events() {
+    let mut driver = Driver::new();
+    let writer = ConnectionId(2);
+    driver.open(C);
+    driver.open(writer);
+    driver.send(C, post("watch", WATCH).as_bytes());
+    driver.settle();
+    driver.takes = false;
+    let call = |driver: &mut Driver, path, body: &str| {
+        driver.send(writer, post(path, body).as_bytes());
+        driver.settle();
+        driver.take(writer, usize::MAX);
+        assert!(driver.text(writer).starts_with("HTTP/1.1 200"), "{path}");
+    };
+    // Revisions 2 and 3 each fill the connection. Revisions 4 to 6 change another key.
+    let large = format!(r#"{{"key":"YQ==","value":"{}"}}"#, "A".repeat(400_000));
+    (0..2).for_each(|_| call(&mut driver, "kv/put", &large));
+    (0..3).for_each(|_| call(&mut driver, "kv/put", r#"{"key":"Yg=="}"#));
+    let mut received = String::new();
+    while !received.contains(r#""mod_revision":"3""#) {
+        assert!(!driver.host.output(C).is_empty());
+        driver.take(C, 20_000);
+        driver.settle();
+        received += &driver.text(C);
+    }
+    call(&mut driver, "kv/compaction", r#"{"revision":6,"physical":true}"#);
+    call(&mut driver, "kv/put", r#"{"key":"YQ=="}"#);
+    while !driver.host.output(C).is_empty() {
+        driver.take(C, usize::MAX);
+        driver.settle();
+    }
+    received += &driver.text(C);
+    assert!(!received.contains("canceled") && received.contains(r#""mod_revision":"7""#));
+}
+
+#[test]
 fn a_watcher_that_vanishes_leaves_nothing_behind() {
     let mut driver = Driver::new();
     for closes in [true, false] {

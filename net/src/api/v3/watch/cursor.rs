@@ -148,7 +148,12 @@ impl Cursor {
             self.had_event = true;
             next += 1;
         }
-        self.read_up_to(next, page.header.revision);
+        let shown = page.header.revision;
+        if self.stage == Stage::Live && next <= shown {
+            // The page is full. Skip the revisions without events, as in `hit`.
+            next = store.first_unread(&self.interval, next).unwrap_or(shown + 1);
+        }
+        self.read_up_to(next, shown);
         self.start.is_some()
     }
 
