@@ -15,7 +15,7 @@ use super::{
     Contacts, DISPUTES_MAX, Encounter, Explanation, Outcome, Record, RecordStore, Route, Settings,
 };
 
-/// How long a sole member that may have been wiped, or was paused, waits for peers to connect before it
+/// How long a sole voter that may have been wiped, or was paused, waits for peers to connect before it
 /// serves. Members redial each other within 1.5 seconds.
 const LISTEN_TIME: Duration = Duration::from_secs(2);
 /// A member that has not been heard for so long has gone.
@@ -86,7 +86,7 @@ impl Arbiter {
             && replica.state().history().is_none();
         record.had_force_flag = settings.has_force_flag;
         record.overruled.take_if(|it| Some(*it) != settings.overrule);
-        let is_alone = replica.membership().members.len() == 1;
+        let is_alone = replica.raft().configuration().is_sole_voter(replica.id());
         let listens = (settings.may_be_wiped || record.was_suspended) && is_alone;
         Self {
             overrule: settings.overrule.filter(|_| record.overruled.is_none()),

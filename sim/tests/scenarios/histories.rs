@@ -65,6 +65,20 @@ fn a_sole_member_listens_for_peers_again_after_an_interrupted_start() {
 }
 
 #[test]
+fn a_sole_voter_with_a_learner_listens_for_peers_too() {
+    let mut s = Scenario::start(1);
+    s.add_learner(1);
+    s.put(0, "key", "value");
+    s.wait(seconds(1));
+    s.kill(0);
+    s.damage_history(0);
+    s.restart(0);
+    s.wait(seconds(1));
+    assert_eq!(s.http_status(0, "/readyz"), Some(503));
+    s.expect(0, "key", "value");
+}
+
+#[test]
 fn a_force_flag_that_is_left_on_forces_nothing() {
     let mut s = forced();
     for at in 1..3 {

@@ -152,10 +152,10 @@ pub async fn start<D: Directory, P: Process<D>>(
     if facts.is_removed && (is_forced || is_first || asks_again) {
         directory.records().remove(RecordFile::Removed).map_err(P::Error::from)?;
     }
-    // A lost record may have said that a sole member was paused because it had been wiped. The file is
+    // A lost record may have said that a sole voter was paused because it had been wiped. The file is
     // replaced only once the member has listened for peers, so that an interrupted start listens again.
-    let listens_first =
-        has_lost_record && replica.membership().members.len() == 1 && !facts.is_removed;
+    let is_alone = replica.raft().configuration().is_sole_voter(replica.id());
+    let listens_first = has_lost_record && is_alone && !facts.is_removed;
     // Writing the file `history` now reserves disk space for a later verdict. A failure is tolerated, because
     // a full disk must not prevent the start.
     if !listens_first
