@@ -252,9 +252,7 @@ impl HostWorld {
             return self.settle(phase);
         }
         if let Some(seat) = self.refused_old_voter().filter(|_| !self.unsettled().is_empty()) {
-            self.fleet.versions.install_current(seat);
-            self.fleet.crash(seat, Crash::Process);
-            return self.settle(phase);
+            return self.upgrade_and_settle(seat, phase);
         }
         if let Some(seat) = self.refused_upgraded_member().filter(|_| !self.unsettled().is_empty())
         {
@@ -287,6 +285,12 @@ impl HostWorld {
             world.fleet.now >= deadline
                 || world.unserved(before).is_none() && world.unsettled().is_empty()
         })?;
+        // A refused voter still receives entries over its older connections, and so may look settled.
+        let unserved = self.unserved(before).map(|(seat, _)| seat);
+        if let Some(seat) = self.refused_old_voter().filter(|seat| unserved == Some(*seat)) {
+            self.dismiss(before);
+            return self.upgrade_and_settle(seat, phase);
+        }
         require(self.unserved(before).is_none(), || {
             format!("{phase}, and {:?} is not served", self.unserved(before))
         })?;
@@ -294,6 +298,12 @@ impl HostWorld {
         self.react()?;
         self.run_until(|world| world.fleet.now >= deadline || world.unsettled().is_empty())?;
         require(self.unsettled().is_empty(), || format!("{phase}, and later: {}", self.unsettled()))
+    }
+
+    fn upgrade_and_settle(&mut self, seat: usize, phase: &'static str) -> Verdict {
+        self.fleet.versions.install_current(seat);
+        self.fleet.crash(seat, Crash::Process);
+        self.settle(phase)
     }
 
     /// Finds a client that tests whether a member serves writes (a "probing" client), and whose write has not
