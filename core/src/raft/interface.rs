@@ -66,6 +66,14 @@ pub struct HardState {
     pub vote: Option<MemberId>,
 }
 
+impl HardState {
+    /// The later of two states of one member. If they are equally far, it is `self`.
+    pub(crate) fn later(self, other: Self) -> Self {
+        let progress = |it: Self| (it.term, it.vote.is_some());
+        if progress(other) > progress(self) { other } else { self }
+    }
+}
+
 /// An entry's term and index. The ordering is Raft's "more up-to-date": by term, then by index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {

@@ -29,7 +29,7 @@
 //!
 //! **A new term or vote is repeated.** No peer can restore a forgotten vote. So empty records after its batch
 //! carry it into the next disk block, in the same write. If either block is damaged, recovery still finds it,
-//! even in a tail that it drops.
+//! even in a tail that it drops. The replica omits these records on a full disk.
 //!
 //! **Every start opens a new segment.** A dropped tail is never overwritten, because a later recovery
 //! could mistake its remains for newer records. The first record of the new segment continues the

@@ -399,7 +399,7 @@ impl Recovery {
         self.places.note(written);
     }
 
-    /// Ends the chain here. The rest of the segment is only searched for `durable_before` values.
+    /// Ends the chain here. The rest of the segment is only searched for intact headers.
     fn stop(&mut self, mut cursor: Cursor, reason: &'static str) -> Progress {
         let (segment, offset) = (cursor.segment, cursor.offset);
         self.stop.get_or_insert(Stop { segment, offset, reason });

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use quorra_core::disk::File;
-use quorra_core::identity::MemberId;
+use quorra_core::identity::{ClusterId, MemberId};
 use quorra_core::raft::{self, HardState};
-use quorra_core::replica::{Input, Message};
+use quorra_core::replica::{Bootstrap, Input, Message};
 use quorra_core::time::Duration;
 
 use crate::cluster::Cluster;
@@ -22,11 +22,15 @@ fn raft(cluster: &Cluster, id: MemberId) -> &raft::Raft {
     cluster.nodes[&id].replica.as_ref().expect("it runs").raft()
 }
 
-/// Makes a follower vote in the next term, and kills it. Returns that member and its vote.
-fn vote_and_crash(cluster: &mut Cluster) -> (MemberId, HardState) {
+fn followers(cluster: &Cluster) -> (MemberId, MemberId) {
     let leader = cluster.leader();
     let others = Vec::from_iter(cluster.nodes.keys().copied().filter(|id| Some(*id) != leader));
-    let (voter, candidate) = (others[0], others[1]);
+    (others[0], others[1])
+}
+
+/// Makes the first follower vote in the next term, and kills it. Returns that member and its vote.
+fn vote_and_crash(cluster: &mut Cluster) -> (MemberId, HardState) {
+    let (voter, candidate) = followers(cluster);
     let (term, last) = (raft(cluster, voter).term().next(), raft(cluster, voter).last());
     let request = raft::Message::RequestVote {
         term,
@@ -63,6 +67,29 @@ fn a_vote_survives_the_loss_of_any_block_of_its_write() {
             cluster.kill(voter);
         }
     }
+}
+
+/// A start removes a segment that has no valid record, before it writes the vote again.
+#[test]
+fn a_vote_in_the_damaged_first_record_of_a_segment_survives_an_interrupted_start() {
+    let mut cluster = Cluster::started(3);
+    pass(&mut cluster, Duration::from_secs(2));
+    let (voter, _) = followers(&cluster);
+    cluster.kill(voter);
+    cluster.holds = Box::new(move |_, to, _| to == voter);
+    cluster.start(voter);
+    pass(&mut cluster, Duration::from_millis(50));
+    let (_, voted) = vote_and_crash(&mut cluster);
+    let files = &mut cluster.nodes.get_mut(&voter).expect("it is a member").files;
+    files.get_mut(&File::Segment(2)).expect("a start opens a segment")[64 + 20] ^= 1;
+
+    let bootstrap = Bootstrap { cluster: ClusterId(0), member: voter, members: Vec::new() };
+    cluster.recover(voter, bootstrap).expect("it looks like a torn write");
+    let files = &mut cluster.nodes.get_mut(&voter).expect("it is a member").files;
+    // The old segment is replaced by an empty one, and then the process dies.
+    files.get_mut(&File::Segment(2)).expect("it is still there")[64..].fill(0);
+    cluster.start(voter);
+    assert_eq!(raft(&cluster, voter).hard_state(), voted);
 }
 
 #[test]

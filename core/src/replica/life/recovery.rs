@@ -36,7 +36,7 @@ use crate::codec::DecodeError;
 use crate::disk::{DiskOp, DiskRead, File};
 use crate::history::Foundation;
 use crate::identity::MemberId;
-use crate::limits::SET_ASIDE_STATES_MAX;
+use crate::limits::{SET_ASIDE_STATES_MAX, TERM_LEAP_MAX};
 use crate::plant::Bug;
 use crate::raft::{HardState, Position};
 use crate::replica::Replica;
@@ -101,8 +101,8 @@ pub struct Recovery {
     /// The newest checkpoint that was skipped as damaged.
     damage: Option<Damage>,
     dropped: Option<wal::Tail>,
-    /// The newest term and vote in that tail.
-    dropped_hard_state: Option<HardState>,
+    /// The newest term and vote in that tail or in an earlier one, or zero.
+    rescued: HardState,
 }
 
 enum Stage {
@@ -176,7 +176,7 @@ impl Recovery {
             stage,
             damage: None,
             dropped: None,
-            dropped_hard_state: None,
+            rescued: HardState::default(),
         }
     }
 
@@ -262,8 +262,8 @@ impl Recovery {
         self.obstacle
     }
 
-    /// The torn tail of the WAL that recovery has dropped, if any. It was not synced before the crash, and so
-    /// was never acknowledged.
+    /// The torn tail of the WAL that recovery has dropped, if any. No record shows that it was synced
+    /// before the crash.
     #[must_use]
     pub fn dropped(&self) -> Option<wal::Tail> {
         self.dropped
@@ -392,7 +392,7 @@ impl Recovery {
             None if self.alone => return self.choose(self.checkpoints()),
             None => return Err(RecoveryError::Unreadable(File::Mark)),
         };
-        self.remembered = Some(remembered);
+        (self.remembered, self.rescued) = (Some(remembered), remembered.rescued);
         // The segment that the `mark` file names is removed only after a later segment has records. So if
         // neither it nor a later one exists, WAL data is lost.
         let known = remembered.mark;
@@ -416,15 +416,27 @@ impl Recovery {
         }
     }
 
+    /// Keeps the term and vote of a dropped tail, if they are later than those of the intact WAL.
+    fn rescue(&mut self, dropped: Option<HardState>, logged: HardState) {
+        // A client can imitate a record header in a value, so the term has the same limit as in a message.
+        let is_credible = |it: &HardState| it.term.0.abs_diff(logged.term.0) <= TERM_LEAP_MAX;
+        if let Some(dropped) = dropped.filter(|it| is_credible(it) && logged.later(*it) != logged) {
+            self.rescued = self.rescued.later(dropped);
+        }
+    }
+
     /// Updates the `mark` file, now that the end of the WAL is durable: see [`Remembered::restarted`].
     fn update_mark(
         &mut self,
         replayed: Box<Replayed>,
         recovered: Box<wal::Recovered>,
     ) -> Result<RecoveryStep, RecoveryError> {
-        let Some(note) = self.remembered.filter(|note| note.prepared().next().is_some()) else {
+        let rescued = self.rescued;
+        let is_outdated = |it: &Remembered| it.prepared().next().is_some() || it.rescued != rescued;
+        let Some(mut note) = self.remembered.filter(is_outdated) else {
             return self.finish(*replayed, *recovered);
         };
+        note.rescued = rescued;
         let end = recovered.wal.mark();
         // Only a forced start gets here with a truncated WAL. The note must keep showing that loss until the
         // new history is durable, so that a normal start after a crash still detects it.
@@ -569,7 +581,7 @@ impl Recovery {
                 }
                 wal::Step::Done(mut recovered) => {
                     self.dropped = recovered.dropped;
-                    self.dropped_hard_state = replaying.log.dropped_hard_state();
+                    self.rescue(replaying.log.dropped_hard_state(), recovered.hard_state);
                     self.check_end(recovered.wal.mark())?;
                     if Bug::TrustedCache.is_planted() {
                         recovered.unproven.clear();

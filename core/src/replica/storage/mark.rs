@@ -19,6 +19,7 @@
 //!          at byte 412 perhaps the index (8) and the number (8) of a set-aside state, and their CRC (4)
 //!          at byte 432 perhaps the numbers (8 each) of two precautionary copies, and their CRC (4)
 //!          at byte 452 perhaps the lag of the cluster time in nanoseconds (8), and its CRC (4)
+//!          at byte 464 perhaps a rescued term (8), its vote or zero (8), and their CRC (4)
 //!          zeros, and in the last bytes of the slot the member's tenure (`life::tenure`)
 //! ```
 //!
@@ -37,7 +38,7 @@ use crate::codec::{DecodeError, Reader, Write};
 use crate::disk::{DiskOp, DiskRead, File};
 use crate::format::MARK_MAGIC as MAGIC;
 use crate::identity::{ClusterId, MemberId};
-use crate::raft::Index;
+use crate::raft::{HardState, Index, Term};
 use crate::replica::Effects;
 use crate::replica::life::recovery::truncations;
 use crate::replica::life::tenure::Tenure;
@@ -56,6 +57,8 @@ const SET_ASIDE_OFFSET: usize = 412;
 const PRECAUTIONS_OFFSET: usize = 432;
 /// The same for [`Remembered::clock_lag`].
 const CLOCK_LAG_OFFSET: usize = 452;
+/// The same for [`Remembered::rescued`].
+const RESCUED_OFFSET: usize = 464;
 /// A bit that is set in the stored record number while a note has [`Remembered::only_copy`].
 ///
 /// This member may then hold the only copy of some writes, and versions before 0.4.0 would let a snapshot
@@ -83,6 +86,9 @@ pub(crate) struct Remembered {
     pub(crate) precautions: Precautions,
     /// How far the cluster time was behind this member's wall clock. See `life::cluster_clock`.
     pub(crate) clock_lag: Duration,
+    /// The last term and vote that recovery found only in a dropped tail of the WAL, or zero. The segment with
+    /// that tail may be removed before they are written again.
+    pub(crate) rescued: HardState,
 }
 
 /// A state that is set aside.
@@ -118,6 +124,7 @@ impl Default for Remembered {
             set_aside: None,
             precautions: Precautions::default(),
             clock_lag: Duration::ZERO,
+            rescued: HardState::default(),
         }
     }
 }
@@ -217,6 +224,9 @@ impl Remembered {
         if let Ok(lag @ 1..) = u64::try_from(self.clock_lag.as_nanos()) {
             encode_fields(&mut out, CLOCK_LAG_OFFSET, &[lag]);
         }
+        if let HardState { term: Term(term @ 1..), vote } = self.rescued {
+            encode_fields(&mut out, RESCUED_OFFSET, &[term, vote.unwrap_or_default().0]);
+        }
         if let Some(tenure) = self.tenure {
             out.resize(TENURE_OFFSET, 0);
             out.extend(tenure.encode());
@@ -228,6 +238,9 @@ impl Remembered {
 
 fn decode_slot(mut slot: Bytes) -> Result<Remembered, DecodeError> {
     let tenure = Tenure::decode(&slot.split_off(TENURE_OFFSET.min(slot.len())));
+    let [term, vote] =
+        decode_fields(&slot.split_off(RESCUED_OFFSET.min(slot.len()))).unwrap_or_default();
+    let rescued = HardState { term: Term(term), vote: (vote != 0).then_some(MemberId(vote)) };
     let clock_lag = decode_fields(&slot.split_off(CLOCK_LAG_OFFSET.min(slot.len())))
         .map_or(Duration::ZERO, |[lag]| Duration::from_nanos(lag));
     let precautions = decode_fields(&slot.split_off(PRECAUTIONS_OFFSET.min(slot.len())));
@@ -257,6 +270,7 @@ fn decode_slot(mut slot: Bytes) -> Result<Remembered, DecodeError> {
         set_aside,
         precautions,
         clock_lag,
+        rescued,
     })
 }
 
@@ -477,6 +491,7 @@ mod tests {
             set_aside: None,
             precautions: Precautions::default(),
             clock_lag: Duration::ZERO,
+            rescued: HardState::default(),
         }
     }
 
@@ -499,7 +514,8 @@ mod tests {
         for (only_copy, stored) in [(None, 40), (Some(Index(4)), 40 + ROLLBACK_GUARD)] {
             let set_aside = Some(SavedState { index: Index(3), number: 2 });
             let clock_lag = Duration::from_millis(43);
-            let written = Remembered { only_copy, set_aside, clock_lag, ..note(4) };
+            let rescued = HardState { term: Term(7), vote: only_copy.and(Some(MemberId(2))) };
+            let written = Remembered { only_copy, set_aside, clock_lag, rescued, ..note(4) };
             let bytes = written.encode();
             assert_eq!(Reader::new(bytes.slice(16..)).u64().ok(), Some(stored));
             assert_eq!(Remembered::decode(&bytes), Some(written));

@@ -10,7 +10,6 @@ use super::replayed::{Replayed, apply_fully};
 use super::{Former, Recovery, RecoveryError, RecoveryStep, Stage, alone};
 use crate::disk::File;
 use crate::history::Foundation;
-use crate::limits::TERM_STEP_MAX;
 use crate::plant::Bug;
 use crate::raft::{self, HardState, Index, LogBatch, Position};
 use crate::replica::Replica;
@@ -62,16 +61,6 @@ impl Recovery {
         Tenure { provenance, is_native, ..Tenure::default() }
     }
 
-    /// If the end of the WAL was dropped: the newer of its term and vote, and those that were `kept`.
-    fn hard_state_despite_tail(&self, kept: HardState) -> Option<HardState> {
-        // A client can imitate a record header in a value, so the term has the same limit as in a message.
-        let is_newer = |it: &HardState| {
-            (it.term, it.vote.is_some()) > (kept.term, kept.vote.is_some())
-                && it.term.0 - kept.term.0 <= TERM_STEP_MAX
-        };
-        self.dropped.map(|_| self.dropped_hard_state.filter(is_newer).unwrap_or(kept))
-    }
-
     /// Builds the replica. An initial member with an empty log gets its bootstrap entries. A joining member
     /// waits for the leader's entries.
     pub(super) fn assemble(
@@ -117,7 +106,7 @@ impl Recovery {
         let is_anew = wal.mark().record == 0 && applied.index > Index(0);
         let is_forced = first.is_none() && self.alone;
         if is_forced {
-            let term = self.hard_state_despite_tail(hard_state).unwrap_or(hard_state).term.next();
+            let term = hard_state.later(self.rescued).term.next();
             for entry in uncommitted.drain(..).take_while(|it| alone::keeps(it, identity.member)) {
                 apply_fully(&mut state, &entry)?;
                 applied = Position { term: entry.term, index: entry.index };
@@ -162,12 +151,13 @@ impl Recovery {
             configuration: state.configuration(),
             applied_index: applied.index,
         };
+        let newest = hard_state.later(self.rescued);
         let parts = Parts {
             identity,
             wal: Some(wal),
             remembered: self.remembered,
             restored,
-            rewritten: self.hard_state_despite_tail(hard_state),
+            rewritten: (self.dropped.is_some() || newest != hard_state).then_some(newest),
             state,
             applied,
             published,

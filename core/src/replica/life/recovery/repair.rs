@@ -39,8 +39,8 @@ pub(super) struct Assessment {
     pub(super) cause: RecoveryError,
     bootstrap: Bootstrap,
     survey: Survey,
-    /// The number of the newest durable WAL record, according to the `mark` file.
-    marked: u64,
+    /// The content of the `mark` file.
+    note: Remembered,
     /// The newest segment that is missing or truncated; zero if there is none.
     truncated: u64,
 }
@@ -72,7 +72,7 @@ impl Assessment {
             cause,
             bootstrap: Bootstrap { cluster: details.cluster, member, members: Vec::new() },
             survey: Survey::new(found, (details.cluster, member)),
-            marked: note.mark.record,
+            note,
             truncated: truncated.unwrap_or(0),
         })
     }
@@ -86,11 +86,12 @@ impl Assessment {
         match self.survey.next(bytes)? {
             Surveyed::Read(read) => Ok(Assessed::Read(read)),
             Surveyed::Newest { record, segment, .. }
-                if record < self.marked || segment <= self.truncated =>
+                if record < self.note.mark.record || segment <= self.truncated =>
             {
                 Err("the end of the WAL is lost, so the member's vote is unknown")
             }
             Surveyed::Newest { hard_state, .. } => {
+                let hard_state = hard_state.later(self.note.rescued);
                 let forgets = Bug::ForgetfulRepair.is_planted();
                 let repair = Some(if forgets { HardState::default() } else { hard_state });
                 let bootstrap = self.bootstrap.clone();
