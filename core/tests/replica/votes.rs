@@ -28,7 +28,8 @@ fn followers(cluster: &Cluster) -> (MemberId, MemberId) {
     (others[0], others[1])
 }
 
-/// Makes the first follower vote in the next term, and kills it. Returns that member and its vote.
+/// Makes the first follower vote in the next term, and kills it before the `mark` file covers that.
+/// Returns that member and its vote.
 fn vote_and_crash(cluster: &mut Cluster) -> (MemberId, HardState) {
     let (voter, candidate) = followers(cluster);
     let (term, last) = (raft(cluster, voter).term().next(), raft(cluster, voter).last());
@@ -39,9 +40,11 @@ fn vote_and_crash(cluster: &mut Cluster) -> (MemberId, HardState) {
         last_index: last.index,
         last_term: last.term,
     };
+    let mark = cluster.nodes[&voter].files[&File::Mark].clone();
     cluster.input(voter, Input::Peer(candidate, Message::Raft(request)));
     cluster.input(voter, Input::Flush);
     cluster.kill(voter);
+    cluster.nodes.get_mut(&voter).expect("it is a member").files.insert(File::Mark, mark);
     (voter, HardState { term, vote: Some(candidate) })
 }
 

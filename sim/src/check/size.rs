@@ -18,6 +18,8 @@ const ENTRY_BYTES: u64 = 64 << 10;
 const ITEM_BYTES: u64 = 2 * ENTRY_BYTES + 1_024;
 /// A generous estimate of a WAL record's overhead beyond its payload.
 const RECORD_BYTES: u64 = 200;
+/// A term changes the hard state at most twice, and each change is repeated in the next block of 4 KiB.
+const TERM_BYTES: u64 = 2 * (4_096 + 2 * RECORD_BYTES);
 /// A segment may be half empty, because the next record did not fit it.
 const WASTE: u64 = 2;
 /// Extra segments that are allowed: the first, the last, the preallocated one, and one in transition.
@@ -51,6 +53,8 @@ pub fn overgrown(
     // disk.
     let kept_from = Index(base.0.saturating_sub(knobs.entries_kept(status.member)));
     let needed: u64 = sizes(kept_from).map(|payload| payload as u64 + RECORD_BYTES).sum();
+    let first_term = ledger.get(&kept_from).map_or(0, |entry| entry.term.0);
+    let needed = needed + status.term.0.saturating_sub(first_term) * TERM_BYTES;
     let most = WASTE * needed + (SEGMENTS_SPARE + starts) * disk.largest_segment();
     let (log, checkpoints) = (disk.log_bytes(), disk.checkpoints());
     if log > most {
