@@ -37,6 +37,8 @@ pub(super) struct Elections {
     pub(super) is_open: bool,
     /// When the election in progress began, and at which candidate.
     began: (u64, usize),
+    /// That candidate's incarnation.
+    incarnation: u64,
     found: Found,
     /// The first term of the election in progress, if an automatic transfer had a cause when it began.
     placement_term: Option<Term>,
@@ -45,7 +47,7 @@ pub(super) struct Elections {
 pub(super) fn observe(world: &mut impl World, seat: usize, view: View) -> Verdict {
     let (stage, member) = world.at(seat);
     let (Some(history), Some(replica)) = (member.history, member.replica) else { return Ok(()) };
-    let (now, reason) = (stage.now, replica.leader_reason());
+    let (now, reason, incarnation) = (stage.now, replica.leader_reason(), member.incarnation);
     let known = stage.disturbances.elections.entry(history).or_default();
     let begins = view.term > known.term && !known.is_open && known.leader.is_some();
     known.term = known.term.max(view.term);
@@ -60,7 +62,7 @@ pub(super) fn observe(world: &mut impl World, seat: usize, view: View) -> Verdic
             || reason == LeaderReason::Distance && has_cause(world, (seat, now), &DISTANCE);
         let known = world.stage().disturbances.elections.entry(history).or_default();
         (known.is_open, known.placement_term) = (true, may_be_placement.then_some(view.term));
-        (known.began, known.found) = ((now, seat), found);
+        (known.began, known.incarnation, known.found) = ((now, seat), incarnation, found);
     }
     if !ends {
         return Ok(());
@@ -72,10 +74,13 @@ pub(super) fn observe(world: &mut impl World, seat: usize, view: View) -> Verdic
     let known = world.stage().disturbances.elections.entry(history).or_default();
     let old = known.leader.replace(seat).unwrap_or(seat);
     known.is_open = false;
-    // If a leadership transfer fails, the winner of a later term does not know that a transfer started the
-    // election. So its `reason` is ignored.
+    // If a leadership transfer fails, the winner does not know that a transfer started the election. So its
+    // `reason` is ignored. It can even win the same term, if the target crashed before that was durable.
+    let is_target = (known.began.1, known.incarnation) == (seat, incarnation);
     let is_placement = known.placement_term.is_some_and(|first| {
-        first < view.term || matches!(reason, LeaderReason::Reach | LeaderReason::Distance)
+        first < view.term
+            || !is_target
+            || matches!(reason, LeaderReason::Reach | LeaderReason::Distance)
     });
     if known.found == Found::OnlyWeather {
         Rule::Quiet.excuse();

@@ -15,6 +15,8 @@ use crate::faults::Fault;
 
 /// How many fsyncs the cluster may take to elect a leader and commit a write.
 const PATIENCE_SYNCS: u64 = 200;
+/// With smaller WAL segments, every vote first waits for a new segment. Real ones have 64 MiB.
+const SEGMENT_BYTES_MIN: u64 = 64 << 10;
 
 /// Makes every disk slow, and returns the time of an fsync.
 fn slow_down(world: &mut impl World) -> Duration {
@@ -54,7 +56,9 @@ impl Scene {
     /// Begins in a settled cluster, if its seed has drawn the fault. The leader or all members may
     /// restart, so that an election must succeed too.
     pub(crate) fn begin(world: &mut impl World) -> Option<Self> {
-        let is_drawn = world.stage().swarm.draws(Fault::AllDisksSlow);
+        let swarm = world.stage().swarm;
+        let is_drawn =
+            swarm.draws(Fault::AllDisksSlow) && swarm.knobs.segment_bytes >= SEGMENT_BYTES_MIN;
         let leader = world.leader().filter(|_| is_drawn)?;
         let (stage, member) = world.at(leader);
         let (raft, v2_index) = (member.replica?.raft(), member.replica?.header().v2_index);
