@@ -95,6 +95,17 @@ fn a_vote_in_the_damaged_first_record_of_a_segment_survives_an_interrupted_start
     assert_eq!(raft(&cluster, voter).hard_state(), voted);
 }
 
+/// Its peers would take a checkpoint as proof that the cluster has started, and would not bootstrap.
+#[test]
+fn an_initial_member_that_campaigns_alone_takes_no_checkpoint() {
+    let mut cluster = Cluster::new(3);
+    (cluster.pre_vote, cluster.checkpoint_log_bytes) = (false, 4_096);
+    let id = MemberId(1);
+    cluster.start(id);
+    cluster.wait(|cluster| raft(cluster, id).term().0 > 10);
+    assert!(!cluster.nodes[&id].files.keys().any(|file| matches!(file, File::Checkpoint(_))));
+}
+
 #[test]
 fn a_sole_voter_whose_newest_write_was_torn_leads_without_an_election_timeout() {
     let mut cluster = Cluster::started(1);

@@ -366,7 +366,7 @@ mod tests {
             let standing = (leader, Index(committed));
             transfers.review_inbound(now, standing, &mut bulk, &mut effects);
             assert_eq!(transfers.inbound.is_none(), is_given_up, "{now:?} {standing:?}");
-            let applied = Position { term: Term(1), index: Index(6) };
+            let applied = Position { term: Term(2), index: Index(6) };
             let load = Load { log: 1 << 40, disk: 0, is_short: false };
             let state = &mut State::new(10);
             transfers.advance(NOW, load, applied, state, &mut bulk, &mut effects);

@@ -155,7 +155,10 @@ impl Checkpoints {
             && state.cluster_key().is_none()
             && restart.entries < KEYLESS_ENTRIES_MAX;
         let is_useful = frees || restart.is_excessive(state.bytes(), self.log_bytes_min);
-        let due = self.is_wanted || is_useful && !keeps_restored;
+        // A checkpoint tells empty peers that the cluster has started, and they would then not bootstrap. So
+        // take none before the first leader, however much the WAL has grown.
+        let has_started = applied.term > Bootstrap::FOUNDED_BEHIND.term;
+        let due = self.is_wanted || is_useful && has_started && !keeps_restored;
         let begins = due && now >= self.not_before && self.taking.is_none();
         // Never take a checkpoint at index 1, which recovery would mistake for a restored state.
         if !begins || applied.index <= base || Bootstrap::is_initial_state(applied) {
