@@ -125,7 +125,10 @@ impl LogLane {
         }
         self.retry_at = None;
         let wanted = self.held.front().map_or(0, |(_, batch)| self.space_of(batch));
-        self.wal.prepare(wanted)
+        let operations = self.wal.prepare(wanted);
+        // The space that could not be allocated may no longer be needed.
+        self.is_full &= self.wal.preparing().is_some();
+        operations
     }
 
     /// Prepared space is durable.
