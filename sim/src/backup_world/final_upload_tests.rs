@@ -15,6 +15,8 @@ fn with_backup(scenario: impl Fn(&mut BackupWorld, usize) -> Verdict) {
     let run = |seed| {
         let mut world = BackupWorld::of_case(seed, &Case::default(), Trace::new(false));
         world.settings.policy.spool_bytes = 1 << 20;
+        // With the usual small segments, each vote would first wait for a new one.
+        world.settings.knobs.segment_bytes = 64 << 10;
         world.hazards.old_format = false;
         let mut members = Vec::new();
         while members.len() != 3 {
