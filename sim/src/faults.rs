@@ -193,6 +193,9 @@ pub const FAULTS: [Fault; 18] = [
     Fault::Succession,
 ];
 
+/// With smaller WAL segments, every vote first waits for a new segment. Real ones have 64 MiB.
+pub(crate) const QUICK_VOTE_SEGMENT_BYTES: u64 = 64 << 10;
+
 /// The members' settings. Most are sizes that only change how work is split up.
 #[derive(Clone, Debug)]
 pub struct Knobs {
@@ -480,11 +483,14 @@ fn draw_faults(chance: &mut Chance) -> BTreeMap<Fault, Duration> {
 fn draw_knobs(chance: &mut Chance) -> Knobs {
     let election_timeout = chance.pick(&[ms(200), ms(500), ms(1_000)]);
     let beats = chance.pick(&[3, 5, 10]);
+    let pre_vote = chance.per_mille(800);
+    // Without pre-vote, a candidate that cannot win would keep overtaking a voter whose votes are slow.
+    let segment_bytes_min = if pre_vote { 0 } else { QUICK_VOTE_SEGMENT_BYTES };
     Knobs {
         election_timeout,
         heartbeat_interval: election_timeout / beats,
-        pre_vote: chance.per_mille(800),
-        segment_bytes: chance.pick(&[4 << 10, 64 << 10, 256 << 10]),
+        pre_vote,
+        segment_bytes: chance.pick(&[4 << 10, 64 << 10, 256 << 10]).max(segment_bytes_min),
         checkpoint_log_bytes: chance.pick(&[4 << 10, 32 << 10, 256 << 10, 1 << 30]),
         entries_kept: [chance.pick(&[0, 1, 10, 1_000]), chance.pick(&[0, 1, 10, 1_000])],
         snapshot_part_bytes: chance.pick(&[1_000, 10_000, 128 << 10]),

@@ -20,6 +20,9 @@ use crate::disk::records::{self, Record};
 #[derive(Debug, Default)]
 struct Synced {
     hard_state: HardState,
+    /// The hard state that a restart must keep. A start can take a newer one from a torn write. Without a `mark`
+    /// file, that one is durable only once it has been written again.
+    required: HardState,
     /// Everything up to here is committed, and is in a snapshot or in the log.
     floor: Index,
     /// The terms of the entries after `floor`.
@@ -76,7 +79,7 @@ impl Synced {
         self.is_open = record.hard_state != self.hard_state
             || !record.terms.is_empty()
             || record.durable_before + 1 < record.sequence;
-        self.hard_state = record.hard_state;
+        (self.hard_state, self.required) = (record.hard_state, record.hard_state);
         if let Some(base) = record.reset {
             (self.floor, self.terms) = (self.floor.max(base), Vec::new());
         }
@@ -91,7 +94,7 @@ impl Synced {
     }
 
     fn check_vote(&self, member: MemberId, raft: &Raft) -> Verdict {
-        let (synced, found) = (self.hard_state, raft.hard_state());
+        let (synced, found) = (self.required, raft.hard_state());
         Rule::Restart.require(keeps(found, synced), || {
             format!("{member} had synced {}, and restarts with {}", vote(synced), vote(found))
         })
@@ -181,6 +184,12 @@ impl Durability {
         if replica.is_repairing() { Ok(()) } else { disk.check_log(replica.id(), replica.raft()) }
     }
 
+    /// Whether a recovered replica lacks a part of its synced log, and does not know that.
+    pub(crate) fn has_silent_loss(&self, replica: &Replica) -> bool {
+        let has_loss = |disk: &Synced| disk.check_log(replica.id(), replica.raft()).is_err();
+        !replica.is_repairing() && self.members.get(&replica.id()).is_some_and(has_loss)
+    }
+
     /// Lets a member discard a leader's snapshot that its WAL does not refer to yet, and continue with its old
     /// log, which ends at `last`. The entries after that log were committed without this member.
     pub(crate) fn excuse_snapshot(&mut self, member: MemberId, last: Index) {
@@ -192,15 +201,23 @@ impl Durability {
 
     /// Checks a starting member, and resets what is tracked of its disk. If the disk `may_have_lost` data,
     /// the member is checked only if it is repairing itself.
-    pub(crate) fn started(&mut self, replica: &Replica, may_have_lost: bool) -> Verdict {
-        if !may_have_lost || replica.is_repairing() {
+    pub(crate) fn started(
+        &mut self,
+        replica: &Replica,
+        may_have_lost: bool,
+        has_mark: bool,
+    ) -> Verdict {
+        let is_checked = !may_have_lost || replica.is_repairing();
+        if is_checked {
             self.check_recovered(replica)?;
         }
         let (disk, raft) = (self.members.entry(replica.id()).or_default(), replica.raft());
         let lost = if may_have_lost || replica.is_repairing() { disk.last() } else { Index(0) };
         let uncommitted = raft.commit_index().0 + 1..=raft.last().index.0;
+        let synced = if is_checked { disk.required } else { HardState::default() };
         *disk = Synced {
             hard_state: raft.hard_state(),
+            required: if has_mark { raft.hard_state() } else { synced },
             floor: raft.commit_index(),
             terms: uncommitted.filter_map(|at| Some(raft.entry(Index(at))?.term)).collect(),
             lost_up_to: disk.lost_up_to.max(lost),

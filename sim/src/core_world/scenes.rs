@@ -109,10 +109,12 @@ impl CoreWorld {
         let write = self.witness(follower, request);
         self.run_until(|world| world.leader().is_some() || world.waiting.is_empty())?;
         let patience = self.swarm.knobs.election_timeout + self.swarm.disk_latency.1 * 10;
-        let (elected, deadline) = (self.leader(), self.now.max(drained_at) + nanos(patience));
+        let leader_term =
+            |world: &Self| Some(world.members[world.leader()?].replica()?.raft().term());
+        let (elected, deadline) = (leader_term(self), self.now.max(drained_at) + nanos(patience));
         self.run_until(|world| world.waiting.is_empty() || world.now >= deadline)?;
         let is_open = matches!(self.outcome(write), Outcome::Open);
-        Rule::Prompt.require(!is_open || self.leader() != elected, || {
+        Rule::Prompt.require(!is_open || leader_term(self) != elected, || {
             format!("m{follower} does not pass a waiting write to the new leader")
         })?;
         self.start(leader)?;

@@ -95,7 +95,8 @@ impl Disk {
         self.may_have_lost &= self.is_damaged();
     }
 
-    fn is_noted(&self) -> bool {
+    /// Whether the `mark` file exists.
+    pub(crate) fn is_noted(&self) -> bool {
         self.files.get(&File::Mark).is_some_and(|slot| slot.published.is_some())
     }
 

@@ -22,7 +22,7 @@ const INTERVAL: u64 = 50 * MILLISECOND;
 /// The highest disk latency and network delay that still count as fast.
 const FAST_SYNC: Duration = Duration::from_millis(2);
 const FAST_DELAY: Duration = Duration::from_millis(10);
-/// From this many entries on, the lag of a follower with a tiny replication window counts as a disturbance.
+/// With a tiny replication window, a follower's lag or a leader's backlog of this many entries is a disturbance.
 const THROTTLED_LAG: u64 = 10;
 /// More than any request adds to the store.
 const REQUEST_BYTES: u64 = 110_000;
@@ -58,7 +58,9 @@ pub(crate) fn survey(world: &mut impl World) {
         // With one append in flight, a follower gets only one batch per fsync and round trip.
         let is_throttled =
             stage.swarm.knobs.inflight_messages_max == 1 && causes.has(Cause::Latency);
-        causes.add_if(Cause::Weather, is_throttled && lag >= THROTTLED_LAG);
+        let uncommitted =
+            member.replica.map_or(0, |it| it.raft().last().index.0 - it.raft().commit_index().0);
+        causes.add_if(Cause::Weather, is_throttled && lag.max(uncommitted) >= THROTTLED_LAG);
         let all = stage.disturbances;
         if let Some(replica) = member.replica {
             add_state(replica, &mut causes);

@@ -160,11 +160,33 @@ pub(super) fn damage(world: &mut impl World, seat: usize) -> bool {
     }
     let damage = Damage::draw(world.stage().chance);
     if damage.is_found_late {
+        let is_replicated = is_fully_replicated(world, seat);
         world.crash(seat, Crash::Power);
         world.start_within(seat, 1_000);
+        // Damage to the newest records looks like a torn write. As with an older copy of a data directory, the
+        // cluster tolerates that together with other faults only if every other member has the lost entries.
+        if !is_replicated && causes_silent_loss(world, seat, damage) {
+            return false;
+        }
     }
     world.at(seat).1.disk.suffer(damage);
     note_damage(world, seat)
+}
+
+/// Whether every member runs, and has synced as much of the log as this one has.
+fn is_fully_replicated(world: &impl World, seat: usize) -> bool {
+    let Some((_, Some(own))) = world.replicas().nth(seat) else { return false };
+    let has_all = |it: &Replica| it.raft().last_durable() >= Some(own.raft().last());
+    let mut members = world.replicas().filter(|(standing, _)| *standing == Standing::Member);
+    members.all(|(_, replica)| replica.is_some_and(has_all))
+}
+
+/// Whether a stopped member would start without a part of its synced log after this damage.
+fn causes_silent_loss(world: &mut impl World, seat: usize, damage: Damage) -> bool {
+    let mut copy = world.at(seat).1.disk.clone();
+    copy.suffer(damage);
+    let started = start_from(world, seat, copy.platter());
+    started.is_ok_and(|replica| world.stage().shared.durability.has_silent_loss(&replica))
 }
 
 /// Damages a member's files so that it must repair itself, and makes it crash up to three times while it

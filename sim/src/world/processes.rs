@@ -106,7 +106,8 @@ pub(crate) fn check_recovery(
     if let Some(last) = old_log_end {
         stage.shared.durability.excuse_snapshot(id, last);
     }
-    stage.shared.durability.started(&replica, disk.may_have_lost() || is_forced)?;
+    let may_have_lost = disk.may_have_lost() || is_forced;
+    stage.shared.durability.started(&replica, may_have_lost, disk.is_noted())?;
     // An initial member belongs to its cluster from the first entry on, however late it starts.
     let joined = member.history.filter(|_| !member.founder);
     let newest = joined.and_then(|it| stage.shared.applied.get(&it)).map_or(Index(0), |it| *it);

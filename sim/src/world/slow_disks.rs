@@ -11,12 +11,10 @@ use super::{Planned, Step, World};
 use crate::chance::nanos;
 use crate::check::{Rule, Verdict};
 use crate::disk::Crash;
-use crate::faults::Fault;
+use crate::faults::{Fault, QUICK_VOTE_SEGMENT_BYTES};
 
 /// How many fsyncs the cluster may take to elect a leader and commit a write.
 const PATIENCE_SYNCS: u64 = 200;
-/// With smaller WAL segments, every vote first waits for a new segment. Real ones have 64 MiB.
-const SEGMENT_BYTES_MIN: u64 = 64 << 10;
 
 /// Makes every disk slow, and returns the time of an fsync.
 fn slow_down(world: &mut impl World) -> Duration {
@@ -57,8 +55,8 @@ impl Scene {
     /// restart, so that an election must succeed too.
     pub(crate) fn begin(world: &mut impl World) -> Option<Self> {
         let swarm = world.stage().swarm;
-        let is_drawn =
-            swarm.draws(Fault::AllDisksSlow) && swarm.knobs.segment_bytes >= SEGMENT_BYTES_MIN;
+        let is_drawn = swarm.draws(Fault::AllDisksSlow)
+            && swarm.knobs.segment_bytes >= QUICK_VOTE_SEGMENT_BYTES;
         let leader = world.leader().filter(|_| is_drawn)?;
         let (stage, member) = world.at(leader);
         let (raft, v2_index) = (member.replica?.raft(), member.replica?.header().v2_index);
