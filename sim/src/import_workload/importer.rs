@@ -23,6 +23,10 @@ use super::SOURCE;
 use super::rpc::{Channel, Dialer, Inbox, Report, Stream, decode};
 use crate::tasks::{self, Node};
 
+/// The server's keepalive pings close a silent connection to the source within this time. Pings are not simulated,
+/// but a simulated source computes every response at once, so a time limit has the same effect.
+const KEEPALIVE_LIMIT: Duration = import::TIMEOUT.saturating_mul(4);
+
 pub(super) type Jobs = Inbox<(JobId, Box<ImportReport>)>;
 
 /// A member's `--import-*` flags, and the kind of source that they point to.
@@ -134,6 +138,7 @@ impl Connection for SourceMember {
                 text: "unknown method".into(),
             });
         }
+        let limit = limit.min(KEEPALIVE_LIMIT);
         let mut message = self.channel.unary(method, &request.encode_to_vec(), limit).await?;
         if self.is_old && method.ends_with("/Alarm") {
             message = AlarmResponse { header: None, ..decode(message) }.encode_to_vec().into();
