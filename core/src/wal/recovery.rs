@@ -118,8 +118,10 @@ pub struct Recovery {
     unproven: VecDeque<(u64, DiskOp)>,
     stop: Option<Stop>,
     promised: u64,
-    /// Whether any non-zero byte follows `stop`.
-    leftover: bool,
+    /// Where the valid records end in the segment that is being searched.
+    searched: Option<Stop>,
+    /// The same for the first segment that has non-zero bytes after `stop`.
+    leftover: Option<Stop>,
     /// See [`Self::dropped_hard_state`].
     dropped_hard_state: Option<HardState>,
     /// See [`Self::upcoming`].
@@ -169,7 +171,8 @@ impl Recovery {
             unproven: VecDeque::new(),
             stop: None,
             promised: 0,
-            leftover: false,
+            searched: None,
+            leftover: None,
             dropped_hard_state: None,
             upcoming: None,
             covered: None,
@@ -370,7 +373,7 @@ impl Recovery {
             ..Newest::default()
         };
         self.stop = None;
-        self.leftover = false;
+        self.leftover = None;
         self.dropped_hard_state = None;
         Ok(Progress::At(cursor))
     }
@@ -402,7 +405,8 @@ impl Recovery {
     /// Ends the chain here. The rest of the segment is only searched for intact headers.
     fn stop(&mut self, mut cursor: Cursor, reason: &'static str) -> Progress {
         let (segment, offset) = (cursor.segment, cursor.offset);
-        self.stop.get_or_insert(Stop { segment, offset, reason });
+        self.searched = Some(Stop { segment, offset, reason });
+        self.stop = self.stop.or(self.searched);
         cursor.phase = Phase::Search;
         Progress::At(cursor)
     }
@@ -417,7 +421,9 @@ impl Recovery {
         };
         let found = record::search(&bytes, cursor.segment, cursor.offset);
         self.promised = self.promised.max(found.promised);
-        self.leftover |= found.any;
+        if found.any {
+            self.leftover = self.leftover.or(self.searched);
+        }
         self.dropped_hard_state = found.hard_state.or(self.dropped_hard_state);
         cursor.advance(wide(found.bytes));
         Progress::At(cursor)
@@ -479,7 +485,7 @@ impl Recovery {
         };
         let segments =
             Segments::new(identity, self.segment_bytes, mem::take(&mut self.held), abandoned);
-        let dropped = self.stop.filter(|_| self.leftover).map(|stop| Tail {
+        let dropped = self.leftover.map(|stop| Tail {
             file: File::Segment(stop.segment),
             offset: stop.offset,
             reason: stop.reason,

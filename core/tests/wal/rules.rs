@@ -157,6 +157,20 @@ fn a_lost_batch_before_an_unsynced_one_is_a_tail_and_before_a_promise_is_not() {
 }
 
 #[test]
+fn a_torn_first_record_of_a_segment_is_reported_in_that_segment() {
+    let mut writer = Writer::new();
+    let read = (1..)
+        .find_map(|index| {
+            writer.append_synced(&batch(1, index, index, 4_000));
+            writer.wal.locate(Index(index), 1).filter(|read| read.file == File::Segment(2))
+        })
+        .expect("the log grows");
+    content(&mut writer.disk, 2)[64..72].fill(0);
+    let (_, recovered) = writer.disk.recover(Position::default()).expect("it is a tail");
+    assert_eq!(recovered.dropped.map(|tail| (tail.file, tail.offset)), Some((read.file, 64)));
+}
+
+#[test]
 fn only_what_was_said_to_be_durable_is_promised() {
     let mut writer = Writer::new();
     for index in 1..=2 {
