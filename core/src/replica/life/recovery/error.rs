@@ -55,7 +55,7 @@ pub enum RecoveryError {
 }
 
 /// The advice for a member that has lost data.
-const WAYS_BACK: &str = "If the file was moved, move it back. Otherwise this member has lost \
+const WAYS_BACK: &str = "If the file was moved, move it back. Otherwise this member may have lost \
                          acknowledged writes: remove it from the cluster and add it again with an \
                          empty data directory. If it is the only member left, start it once with \
                          --force-new-cluster to continue with the remaining data, or export that \
