@@ -77,9 +77,16 @@ fn outgrow_log(cluster: &mut Cluster) {
     }
 }
 
+fn has_only_copy(cluster: &Cluster) -> bool {
+    cluster.nodes[&KEEPER].replica.as_ref().expect("it runs").has_only_copy()
+}
+
 fn assert_exits(cluster: &mut Cluster) {
     cluster.start(KEEPER);
     cluster.wait(|it| matches!(it.nodes[&KEEPER].stopped, Some(StopReason::Overruled(_))));
+    cluster.kill(KEEPER);
+    cluster.start(KEEPER);
+    assert!(has_only_copy(cluster));
     cluster.kill(KEEPER);
 }
 
@@ -104,6 +111,7 @@ fn catch_up(cluster: &mut Cluster) -> Vec<Option<u64>> {
     let before = state(cluster).revision();
     cluster.wait(|it| state(it).revision() > before);
     assert_eq!(value_of(&cluster.call(KEEPER, range("other", false))), Some(vec![7; 10_000]));
+    assert!(!has_only_copy(cluster));
     let node = &cluster.nodes[&KEEPER];
     let copies = node.files.keys().filter(|file| matches!(file, File::Outvoted(_)));
     let export = |copy: &File| {

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 use serde_json::{Value, json};
 
@@ -136,9 +137,45 @@ fn a_member_that_was_removed_while_down_says_to_delete_its_data() {
     assert_eq!(report["findings"][0]["mend"], command);
 }
 
+#[test]
+fn the_doctor_says_to_export_a_member_whose_writes_the_quorum_has_lost() {
+    let mut cluster = Cluster::start("only-copy", 3);
+    let copies = [0, 1].map(|at| cluster.path().join(format!("copy{at}")));
+    for (member, copy) in cluster.members.iter_mut().zip(&copies) {
+        member.terminate();
+        let copied = Command::new("cp").arg("-a").args([&member.data_dir, copy]).status();
+        assert!(copied.expect("cp starts").success());
+    }
+    cluster.members[..2].iter_mut().for_each(Member::start);
+    (0..100).for_each(|_| put(&cluster.members[2], "lost"));
+    cluster.members.iter_mut().rev().for_each(|member| _ = member.terminate());
+    let keeper = text(&cluster.members[2].data_dir);
+    assert_eq!(doctor(&["--data-dir", &keeper])["level"], "good");
+
+    for (member, copy) in cluster.members.iter_mut().zip(&copies) {
+        fs::remove_dir_all(&member.data_dir).expect("it is the test's own");
+        fs::rename(copy, &member.data_dir).expect("it is there");
+        member.start();
+    }
+    // Raft compares entries by term and index. The new log stays shorter than the lost one, and moves on to
+    // a later term, so that its last entry conflicts. Otherwise the state hashes would reveal the loss.
+    for _ in 0..3 {
+        put(&cluster.members[0], "other");
+        cluster.members[..2].iter_mut().for_each(Member::kill);
+        cluster.members[..2].iter_mut().for_each(Member::start);
+    }
+    put(&cluster.members[0], "other");
+    cluster.members[2].start();
+    assert!(!cluster.members[2].wait_for_end().success());
+    let report = doctor(&["--data-dir", &keeper]);
+    assert_eq!(report["findings"][0]["id"], "only-copy", "{report}");
+    let snapshot = text(&cluster.path().join("exported.db"));
+    quorractl(&["snapshot", "save", "--data-dir", &keeper, &snapshot]).expect("it is intact");
+}
+
 /// What `doctor` reports, whatever its exit code.
 pub(crate) fn doctor(flags: &[&str]) -> Value {
-    let mut doctor = std::process::Command::new(crate::binaries::quorractl());
+    let mut doctor = Command::new(crate::binaries::quorractl());
     let output = doctor.args(["doctor", "-w", "json"]).args(flags).output().expect("it starts");
     serde_json::from_slice(&output.stdout).unwrap_or_default()
 }

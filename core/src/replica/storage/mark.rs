@@ -381,6 +381,11 @@ impl Notes {
         }
     }
 
+    /// Whether `only_copy` is set, and the commit index has not passed it.
+    pub(crate) fn has_only_copy(&self, committed: Index) -> bool {
+        self.only_copy.is_some_and(|recorded| recorded >= committed)
+    }
+
     /// Whether a note with the current `only_copy` value is durable.
     pub(crate) fn has_written_only_copy(&self) -> bool {
         !self.is_under_way && self.durable_only_copy == self.only_copy

@@ -22,7 +22,7 @@ use super::Storage;
 use super::peer_starts::PeerStarts;
 use crate::identity::MemberId;
 use crate::raft::{self, Index, Position, Raft};
-use crate::replica::Effects;
+use crate::replica::{Effects, Replica};
 use crate::store::State;
 use crate::store::checkpoint::Remains;
 use crate::time::Instant;
@@ -81,6 +81,15 @@ fn compare(
 fn has_unmarked_writes(state: &State) -> bool {
     state.term_marks().is_empty()
         && state.configuration().voters.iter().any(|&it| state.published_in(it).is_some())
+}
+
+impl Replica {
+    /// Whether this member has found that the leader lacks some of its committed writes, and has not been
+    /// caught up since.
+    #[must_use]
+    pub fn has_only_copy(&self) -> bool {
+        self.storage.notes.has_only_copy(self.raft.commit_index())
+    }
 }
 
 impl Storage {

@@ -79,6 +79,19 @@ pub(super) fn findings(directory: &str, wal_dir: Option<&str>) -> Result<Value, 
             "mend": inspection.directory.deletion_command(),
         }));
     }
+    if replica.has_only_copy() {
+        findings.push(json!({
+            "id": "only-copy", "level": "bad",
+            "what": format!("{directory} may hold the only copy of some writes"),
+            "evidence": "The member has found that the leader lacks entries that it had committed.",
+            "follows": "Export the data with the command below before you delete the directory. \
+                        Then replace the member.",
+            "mend": format!(
+                "quorractl snapshot save --data-dir {} exported.db",
+                shell_word(Path::new(directory))
+            ),
+        }));
+    }
     let level = if findings.is_empty() { "good" } else { "bad" };
     findings.extend(states.iter().map(set_aside));
     findings.extend(tail.map(|tail| {
@@ -92,6 +105,9 @@ pub(super) fn findings(directory: &str, wal_dir: Option<&str>) -> Result<Value, 
     let verdict = match is_removed {
         true => "Removed: this member would start, and exit as soon as it reaches its cluster.",
         false if yielded.is_some() => "Yielded: this member would start, but serve no clients.",
+        false if replica.has_only_copy() => {
+            "Diverged: this member has writes that its cluster has lost."
+        }
         false => "Intact: this member would start.",
     };
     Ok(json!({
