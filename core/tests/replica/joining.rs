@@ -7,7 +7,7 @@ use quorra_core::replica::{Bootstrap, Failure, Read, Replica, Request};
 use quorra_core::store::State;
 use quorra_core::store::command::Body;
 use quorra_core::store::membership::{Change, Member};
-use quorra_core::time::Duration;
+use quorra_core::time::{Duration, Now};
 
 use crate::cluster::Cluster;
 use crate::members::pass;
@@ -52,8 +52,8 @@ fn a_late_initial_member_serves_only_after_it_has_caught_up() {
     assert!(replica(&cluster, late).has_joined());
 }
 
-#[test]
-fn a_joining_member_serves_nothing_until_its_snapshot_is_in() {
+/// Adds a member that needs a snapshot, and cannot receive one yet. It is not started.
+fn cluster_with_joining_member() -> (Cluster, MemberId) {
     let mut cluster = Cluster::new(3);
     cluster.checkpoint_log_bytes = 8 << 10;
     cluster.start_all();
@@ -74,6 +74,23 @@ fn a_joining_member_serves_nothing_until_its_snapshot_is_in() {
     let joins = Bootstrap { cluster: of_cluster, member: id, members: Vec::new() };
     cluster.recover(id, joins).expect("the first start records that it joins");
     cluster.loses_snapshots = true;
+    (cluster, id)
+}
+
+/// Otherwise it would expire v2 keys by its own wall clock, if it became the leader before the next report.
+#[test]
+fn a_joining_member_learns_the_cluster_time_before_it_knows_the_members() {
+    let (mut cluster, id) = cluster_with_joining_member();
+    cluster.start(id);
+    pass(&mut cluster, Duration::from_secs(2));
+    assert!(!replica(&cluster, id).knows_members());
+    let ahead = Now { wall: cluster.now.wall + Duration::from_secs(3_600), ..cluster.now };
+    assert_eq!(replica(&cluster, id).time(ahead), cluster.now.wall);
+}
+
+#[test]
+fn a_joining_member_serves_nothing_until_its_snapshot_is_in() {
+    let (mut cluster, id) = cluster_with_joining_member();
     for _ in 0..2 {
         cluster.start(id);
         assert_serves_nothing(&mut cluster, id);

@@ -121,8 +121,8 @@ impl ClusterClock {
         }
     }
 
-    /// Takes the time from a peer whose log, which ends at `last`, is behind this member's. The peer with the
-    /// newest log wins, because an older log may predate a correction.
+    /// Takes the time from a peer whose log, which ends at `last`, is behind this member's or cannot be compared
+    /// with it yet. The peer with the newest log wins, because an older log may predate a correction.
     pub(crate) fn on_rumour(&mut self, now: Instant, time: WallTime, last: Position) {
         if last >= self.rumour_from {
             (self.rumour, self.rumour_from) = (Some((time, now)), last);

@@ -208,10 +208,15 @@ impl Replica {
         }
     }
 
-    /// Handles a peer's report. Reports from non-members are ignored.
+    /// Handles a peer's report. Reports from non-members are ignored, except for the cluster time while this
+    /// member does not know the membership yet.
     pub(crate) fn on_report(&mut self, from: MemberId, report: Report, effects: &mut Effects) {
         let members = &self.machine.state().membership().members;
         if !members.contains_key(&from) || report.hashes.len() > HASHES_MAX {
+            // A member that is joining or repairing itself may become the leader before the next report.
+            if let Some(time) = report.time.filter(|_| !members.contains_key(&self.member)) {
+                self.clock.on_rumour(self.now.monotonic, time, report.last());
+            }
             return;
         }
         self.reports.heard.retain(|member, _| members.contains_key(member));
