@@ -66,13 +66,14 @@ impl BackupWorld {
         (0..4).try_for_each(|_| self.try_any_restore())
     }
 
-    /// `series`, or the cluster's current one if retention has deleted the full backups of `series`. It does so
-    /// once the cluster has begun a new series.
+    /// The cluster's current series if that has a full backup, and otherwise `series`. Once the cluster has begun
+    /// a new series, retention may delete the end of the previous one.
     fn series_or_successor(&self, number: usize, series: Option<Series>) -> Option<Series> {
-        let files = self.target.catalog().files_of(series?);
-        let has_full = files.iter().any(|name| name.contains("-full-"));
+        let catalog = self.target.catalog();
+        let has_full =
+            |it: &Series| catalog.files_of(*it).iter().any(|name| name.contains("-full-"));
         let current = self.clusters[number].progress().and_then(|it| it.series);
-        current.filter(|_| !has_full).or(series)
+        current.filter(has_full).or(series)
     }
 
     /// Waits until two verifications of the backup have finished, because the first may have begun before

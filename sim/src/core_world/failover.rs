@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use quorra_core::format::Level;
-use quorra_core::replica::{Failure, PlacementPolicy, Replica, Request};
+use quorra_core::replica::{Failure, LeaderReason, PlacementPolicy, Replica, Request};
 use quorra_core::store::v3::LeaseId;
 
 use super::{CoreWorld, Waiting};
@@ -35,10 +35,14 @@ impl CoreWorld {
         let installations = self.shared.installations(follower);
         let term = |world: &Self| world.members[follower].replica().map(|it| it.raft().term());
         let (term_before, mut writes) = (term(self), Vec::new());
+        let (mut is_isolated, mut has_healed_first) = (false, false);
         for step in 0..6 {
             match (step, self.chance.index(3)) {
                 (3, 0) => self.crash(leader, Crash::Process),
-                (3, 1) => self.network.isolate(leader, None, self.members.len()),
+                (3, 1) => {
+                    self.network.isolate(leader, None, self.members.len());
+                    is_isolated = true;
+                }
                 (3, _) => _ = self.hand_over(leader),
                 _ => {}
             }
@@ -48,6 +52,9 @@ impl CoreWorld {
             self.run_until(|world| world.now >= next)?;
         }
         self.run_until(|world| {
+            // The end of an earlier partition may heal this one too.
+            has_healed_first |=
+                is_isolated && !world.network.is_impaired() && term(world) == term_before;
             writes.iter().all(|it| !matches!(world.outcome(*it), Outcome::Open))
         })?;
         let has_timed_out = |write: &usize| {
@@ -58,9 +65,11 @@ impl CoreWorld {
             )
         };
         // A timeout is excused if the follower has installed a snapshot, which does not reveal whether it
-        // includes the write. It is also excused if the term has not changed, so that no failover took place.
-        let lacks_proof =
-            self.shared.installations(follower) != installations || term(self) == term_before;
+        // includes the write. It is also excused if the fault has not changed the term, so that no failover
+        // took place.
+        let lacks_proof = self.shared.installations(follower) != installations
+            || term(self) == term_before
+            || has_healed_first;
         Rule::Failover.require_unless(lacks_proof, !writes.iter().any(has_timed_out), || {
             format!("a write at m{follower} has timed out, only because m{leader} no longer leads")
         })?;
@@ -118,7 +127,11 @@ impl CoreWorld {
         // A leader waits at most ten election timeouts before it transfers leadership to a better member. The
         // wait doubles for a second transfer.
         let (mut leaders, mut end) = (vec![leader], self.now + nanos(timeout * 14));
+        let mut has_moved_closer = false;
         self.run_until(|world| {
+            let replica = world.leader().and_then(|it| world.members[it].replica());
+            has_moved_closer |=
+                replica.is_some_and(|it| it.leader_reason() == LeaderReason::Distance);
             if let Some(next) = world.leader().filter(|it| leaders.last() != Some(it)) {
                 leaders.push(next);
                 end = world.now + nanos(timeout * 25);
@@ -129,8 +142,12 @@ impl CoreWorld {
             process.replica.set_placement(PlacementPolicy::default());
         }
         voters.iter().for_each(|seat| self.set_disturbed(Cause::Priority, *seat, false));
+        // A round trip is measured with the clocks of both members. The simulated drift of several percent
+        // changes it by more than the delays of the links do.
+        let is_mismeasured =
+            has_moved_closer && self.swarm.clock_speed.0 != self.swarm.clock_speed.1;
         // The end of an earlier partition may have healed the network, and then it was not steady.
-        if self.network.is_impaired() {
+        if self.network.is_impaired() && !is_mismeasured {
             leadership::check_rests(&leaders)?;
         }
         self.network.heal();
