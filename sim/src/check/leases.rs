@@ -98,8 +98,10 @@ pub(crate) fn check_timely(
             Request::LeaseTime { lease, renews } => renews && lease == id,
             _ => false,
         });
-        let Some(Operation { call, started, .. }) = named else { continue };
-        Rule::LeaseEnds.require(now <= started + lease.ttl * 1_000_000_000 + LATE, || {
+        let Some(Operation { call, started, ended, .. }) = named else { continue };
+        // The TTL begins later than the request if that has waited for the first leader.
+        let since = if *ended == u64::MAX { started } else { ended };
+        Rule::LeaseEnds.require(now <= since + lease.ttl * 1_000_000_000 + LATE, || {
             format!("lease {} of {} s still exists, long after call {call}", id.0, lease.ttl)
         })?;
     }
