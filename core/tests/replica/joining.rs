@@ -3,6 +3,7 @@
 use quorra_core::disk::File;
 use quorra_core::history::Stage;
 use quorra_core::identity::MemberId;
+use quorra_core::peer_key::PeerKey;
 use quorra_core::replica::{Bootstrap, Failure, Read, Replica, Request};
 use quorra_core::store::State;
 use quorra_core::store::command::Body;
@@ -86,6 +87,28 @@ fn a_joining_member_learns_the_cluster_time_before_it_knows_the_members() {
     assert!(!replica(&cluster, id).knows_members());
     let ahead = Now { wall: cluster.now.wall + Duration::from_secs(3_600), ..cluster.now };
     assert_eq!(replica(&cluster, id).time(ahead), cluster.now.wall);
+}
+
+/// A member that does not know its history cannot pause when it meets another one.
+#[test]
+fn a_member_whose_first_command_arrives_in_a_snapshot_knows_its_history() {
+    let (mut cluster, id) = cluster_with_joining_member();
+    let leader = cluster.leader().expect("it was started");
+    cluster.call(leader, Request::Write(Body::ClusterKey(PeerKey::of_text(b"key"))));
+    cluster.start(id);
+    cluster.wait(|cluster| replica(cluster, id).raft().leader().is_some());
+    let publish = Body::Publish { member: id, name: "m9".into(), client_urls: Vec::new() };
+    cluster.ask(id, Request::Write(publish));
+    cluster.wait(|cluster| replica(cluster, leader).state().published_in(id).is_some());
+    cluster.kill(id);
+    for _ in 0..300 {
+        cluster.call(leader, put("a", &[2; 1_000]));
+    }
+    pass(&mut cluster, Duration::from_secs(10));
+    cluster.loses_snapshots = false;
+    cluster.start(id);
+    cluster.wait(|cluster| replica(cluster, id).has_joined());
+    assert_eq!(replica(&cluster, id).standing().stage, replica(&cluster, leader).standing().stage);
 }
 
 #[test]

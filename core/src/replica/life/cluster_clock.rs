@@ -18,8 +18,9 @@
 //!   restart would shorten the pending TTLs, so each member stores its *lag* in the `mark` file, and resumes
 //!   that far behind its wall clock. That file is updated within a second after a write.
 //!
-//! A node's expiry never depends on a wall clock that is behind, frozen or running backwards. Replicas stay
-//! identical, because only timestamps from the log reach the state.
+//! A wall clock that is behind, frozen or running backwards never stops nodes from expiring. It delays them
+//! only if its member becomes the leader before it has learned the time. Replicas stay identical, because only
+//! timestamps from the log reach the state.
 
 use core::mem;
 

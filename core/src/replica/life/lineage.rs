@@ -33,7 +33,8 @@ impl Replica {
         let state = self.state();
         let stage = match (state.cluster_key(), self.beginning) {
             (Some(key), _) => {
-                let id = state.history().filter(|_| self.life.is_none()).map(|it| it.id);
+                // A member that serves reads must know its history, or it could not pause for another.
+                let id = state.history().filter(|_| self.has_joined()).map(|it| it.id);
                 Stage::Member { root: Root::of(key), id }
             }
             (None, Beginning::Known(foundation)) => {
