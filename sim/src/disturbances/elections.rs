@@ -34,6 +34,8 @@ pub(super) struct Elections {
     term: Term,
     /// The newest leader. It may have failed since.
     pub(super) leader: Option<usize>,
+    /// That leader's incarnation when it won.
+    leader_incarnation: u64,
     pub(super) is_open: bool,
     /// When the election in progress began, and at which candidate.
     began: (u64, usize),
@@ -53,11 +55,16 @@ pub(super) fn observe(world: &mut impl World, seat: usize, view: View) -> Verdic
     known.term = known.term.max(view.term);
     let wins = view.leads && view.term == known.term;
     if wins && known.leader.is_none() {
-        known.leader = Some(seat);
+        (known.leader, known.leader_incarnation) = (Some(seat), incarnation);
     }
     let ends = wins && (begins || known.is_open);
     if begins {
-        let found = find_cause(world, (seat, now), &CAMPAIGN);
+        // Late duplicates of a leader's heartbeats can delay the election until seconds after its restart.
+        let (leader, won_in) = (known.leader, known.leader_incarnation);
+        let found = match leader.is_some_and(|it| world.at(it).1.incarnation != won_in) {
+            true => Found::Cause,
+            false => find_cause(world, (seat, now), &CAMPAIGN),
+        };
         let may_be_placement = has_cause(world, (seat, now), &PLACEMENT)
             || reason == LeaderReason::Distance && has_cause(world, (seat, now), &DISTANCE);
         let known = world.stage().disturbances.elections.entry(history).or_default();
@@ -73,7 +80,7 @@ pub(super) fn observe(world: &mut impl World, seat: usize, view: View) -> Verdic
     let is_closer = has_cause(world, (seat, now), &DISTANCE) && may_be_closer;
     let known = world.stage().disturbances.elections.entry(history).or_default();
     let old = known.leader.replace(seat).unwrap_or(seat);
-    known.is_open = false;
+    (known.is_open, known.leader_incarnation) = (false, incarnation);
     // If a leadership transfer fails, the winner does not know that a transfer started the election. So its
     // `reason` is ignored. It can even win the same term, if the target crashed before that was durable.
     let is_target = (known.began.1, known.incarnation) == (seat, incarnation);
