@@ -24,11 +24,12 @@
 //! unacknowledged tail, and are dropped. If record 8 is unreadable, records 9 and 10 prove that it was
 //! synced. That is corruption, so recovery changes nothing and fails with the file, offset and reason. No
 //! record proves that the newest one was synced, so a log that becomes idle *closes the gap* by appending an
-//! empty record. If the newest record is lost before that, the loss is detected through the peers, which
-//! remember what this member acknowledged.
+//! empty record. Until then, a damaged record is corruption if no torn write can have caused the damage (see
+//! `tear`). A sector that the disk has zeroed looks exactly like a torn write. That loss is detected through
+//! the peers, which remember what this member acknowledged.
 //!
 //! **A new term or vote is repeated.** No peer can restore a forgotten vote. So empty records after its batch
-//! carry it into the next disk block, in the same write. If either block is damaged, recovery still finds it,
+//! carry it into the next disk block, in the same write. If either block is lost, recovery still finds it,
 //! even in a tail that it drops. The replica omits these records on a full disk.
 //!
 //! **Every start opens a new segment.** A dropped tail is never overwritten, because a later recovery
@@ -63,6 +64,7 @@ mod replay;
 mod salvage;
 mod segments;
 mod survey;
+mod tear;
 mod writer;
 
 pub use error::RecoveryError;

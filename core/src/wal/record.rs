@@ -233,6 +233,14 @@ impl RecordHeader {
     }
 }
 
+/// Whether `bytes` show that a record was written at this position, even if its header is damaged: they
+/// have its magic number, or name the position.
+pub(super) fn resembles_header(bytes: &[u8], segment: u64, offset: u64) -> bool {
+    let header = bytes.get(ALIGNMENT..).and_then(|rest| RecordHeader::decode_fields(Fields(rest)));
+    bytes.starts_with(&RECORD_MAGIC)
+        || header.is_some_and(|it| (it.segment, it.offset) == (segment, offset))
+}
+
 fn checksum_of(header: &[u8; RECORD_HEADER_BYTES]) -> u32 {
     header.split_first_chunk::<ALIGNMENT>().map_or(0, |(_, rest)| crc32c(rest))
 }

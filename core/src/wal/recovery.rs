@@ -6,7 +6,7 @@
 //! segment is only searched for headers, whose `durable_before` *promises* that earlier records were
 //! synced. The chain may resume in the next segment, if an earlier recovery dropped a tail at this
 //! point. In the end, an unreadable record is corruption if any header promised it, and otherwise part
-//! of the unsynced tail.
+//! of the unsynced tail. The caller must also check `Recovery::damaged_tail` before it drops that tail.
 //!
 //! Recovery writes nothing, so repeating it gives the same result.
 
@@ -29,6 +29,7 @@ use super::record::{
 };
 use super::replay::{End, Replay};
 use super::segments::{self, Segment, Segments};
+use super::tear::has_unwritten_sector;
 use super::writer::Newest;
 use super::{Found, Identity, Mark, RecoveryError, Wal};
 use crate::disk::{DiskOp, DiskRead, File};
@@ -122,6 +123,8 @@ pub struct Recovery {
     searched: Option<Stop>,
     /// The same for the first segment that has non-zero bytes after `stop`.
     leftover: Option<Stop>,
+    /// See [`Self::damaged_tail`].
+    damaged: Option<Stop>,
     /// See [`Self::dropped_hard_state`].
     dropped_hard_state: Option<HardState>,
     /// See [`Self::upcoming`].
@@ -173,6 +176,7 @@ impl Recovery {
             promised: 0,
             searched: None,
             leftover: None,
+            damaged: None,
             dropped_hard_state: None,
             upcoming: None,
             covered: None,
@@ -191,6 +195,12 @@ impl Recovery {
     /// have acted on them, if that tail was synced and then damaged.
     pub(crate) fn dropped_hard_state(&self) -> Option<HardState> {
         self.dropped_hard_state
+    }
+
+    /// After [`Step::Done`]: an error if the dropped tail begins with a record that was written completely and
+    /// damaged afterwards. The member may have acknowledged that record.
+    pub(crate) fn damaged_tail(&self) -> Option<RecoveryError> {
+        self.damaged.map(|stop| corrupt(stop.segment, stop.offset, stop.reason))
     }
 
     /// After [`Step::Committed`]: the read that the next step asks for, if there is one.
@@ -292,7 +302,12 @@ impl Recovery {
         };
         let (header, checksum) = match self.next_header(&cursor, &bytes) {
             Ok(next) => next,
-            Err(reason) => return Ok(self.stop(cursor, reason)),
+            Err(reason) => {
+                if is_damaged_header(&cursor, &bytes) {
+                    self.note_damage(&cursor, &bytes, RECORD_HEADER, reason);
+                }
+                return Ok(self.stop(cursor, reason));
+            }
         };
         let bytes = match cursor.window(u64::from(header.length)) {
             Ok(bytes) => bytes,
@@ -303,7 +318,20 @@ impl Recovery {
                 self.hold_unproven(&cursor, &header, &bytes);
                 self.accept(cursor, &header, checksum, entries)
             }
-            Err(reason) => Ok(self.stop(cursor, reason)),
+            Err(reason) => {
+                self.note_damage(&cursor, &bytes, u64::from(header.length), reason);
+                Ok(self.stop(cursor, reason))
+            }
+        }
+    }
+
+    /// Notes the first `length` bytes at the cursor as damaged, unless a torn write can explain that they are
+    /// invalid.
+    fn note_damage(&mut self, cursor: &Cursor, bytes: &[u8], length: u64, reason: &'static str) {
+        let (segment, offset) = (cursor.segment, cursor.offset);
+        let invalid = usize::try_from(length).ok().and_then(|length| bytes.get(..length));
+        if invalid.is_some_and(|it| !has_unwritten_sector(it, offset)) {
+            self.damaged.get_or_insert(Stop { segment, offset, reason });
         }
     }
 
@@ -374,6 +402,7 @@ impl Recovery {
         };
         self.stop = None;
         self.leftover = None;
+        self.damaged = None;
         self.dropped_hard_state = None;
         Ok(Progress::At(cursor))
     }
@@ -503,6 +532,13 @@ impl Recovery {
             unproven: mem::take(&mut self.unproven).into_iter().map(|(_, write)| write).collect(),
         }
     }
+}
+
+/// Whether a record was written at the cursor, and its header is no longer intact.
+fn is_damaged_header(cursor: &Cursor, bytes: &[u8]) -> bool {
+    let position = (cursor.segment, cursor.offset);
+    record::resembles_header(bytes, cursor.segment, cursor.offset)
+        && !RecordHeader::decode(bytes).is_ok_and(|(it, _)| (it.segment, it.offset) == position)
 }
 
 pub(super) fn segment_of(found: &Found) -> Option<(u64, u64)> {

@@ -16,6 +16,7 @@ mod memory;
 mod only_copy;
 mod salvage;
 mod starts;
+mod tails;
 mod votes;
 
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! A member's term and vote survive damage to the newest WAL records, which looks like a torn write.
+//! A member's term and vote survive a lost block of the newest WAL records, which looks like a torn write.
 
 use std::collections::BTreeMap;
 
@@ -10,6 +10,7 @@ use quorra_core::time::Duration;
 
 use crate::cluster::Cluster;
 use crate::members::pass;
+use crate::{put, put_revision};
 
 const BLOCK_BYTES: usize = 4_096;
 const WAL: File = File::Segment(1);
@@ -50,11 +51,11 @@ fn vote_and_crash(cluster: &mut Cluster) -> (MemberId, HardState) {
 
 #[test]
 fn a_vote_survives_the_loss_of_any_block_of_its_write() {
-    // Where a block ends, counted from the start of the write.
-    for end in
-        [8, 112, 120, 2_000, BLOCK_BYTES, BLOCK_BYTES + 104, BLOCK_BYTES + 112, 2 * BLOCK_BYTES]
-    {
+    // An earlier value of this length moves the write within its first block.
+    let lengths = (0..BLOCK_BYTES).step_by(104);
+    for (length, lost) in lengths.flat_map(|length| [(length, 0), (length, 1)]) {
         let mut cluster = Cluster::started(3);
+        put_revision(&cluster.call(MemberId(1), put("key", &vec![b'v'; length])));
         pass(&mut cluster, Duration::from_secs(2));
         let used = |content: &[u8]| content.iter().rposition(|byte| *byte != 0).unwrap_or(0);
         let before =
@@ -62,11 +63,12 @@ fn a_vote_survives_the_loss_of_any_block_of_its_write() {
         let (voter, voted) = vote_and_crash(&mut cluster);
         let content = wal(&mut cluster, voter);
         let skipped = content[before[&voter]..].windows(4).position(|it| it == b"QREC");
-        let written = &mut content[before[&voter] + skipped.expect("it has voted")..];
-        written.iter_mut().take(end).skip(end.saturating_sub(BLOCK_BYTES)).for_each(|it| *it = 0);
+        let start = before[&voter] + skipped.expect("it has voted");
+        let block = (start / BLOCK_BYTES + lost) * BLOCK_BYTES;
+        content[block.max(start)..block + BLOCK_BYTES].fill(0);
         for _ in 0..2 {
             cluster.start(voter);
-            assert_eq!(raft(&cluster, voter).hard_state(), voted, "{end}");
+            assert_eq!(raft(&cluster, voter).hard_state(), voted, "{length}, block {lost}");
             cluster.kill(voter);
         }
     }
@@ -74,7 +76,7 @@ fn a_vote_survives_the_loss_of_any_block_of_its_write() {
 
 /// A start removes a segment that has no valid record, before it writes the vote again.
 #[test]
-fn a_vote_in_the_damaged_first_record_of_a_segment_survives_an_interrupted_start() {
+fn a_vote_in_the_lost_first_record_of_a_segment_survives_an_interrupted_start() {
     let mut cluster = Cluster::started(3);
     pass(&mut cluster, Duration::from_secs(2));
     let (voter, _) = followers(&cluster);
@@ -84,7 +86,7 @@ fn a_vote_in_the_damaged_first_record_of_a_segment_survives_an_interrupted_start
     pass(&mut cluster, Duration::from_millis(50));
     let (_, voted) = vote_and_crash(&mut cluster);
     let files = &mut cluster.nodes.get_mut(&voter).expect("it is a member").files;
-    files.get_mut(&File::Segment(2)).expect("a start opens a segment")[64 + 20] ^= 1;
+    files.get_mut(&File::Segment(2)).expect("a start opens a segment")[64..512].fill(0);
 
     let bootstrap = Bootstrap { cluster: ClusterId(0), member: voter, members: Vec::new() };
     cluster.recover(voter, bootstrap).expect("it looks like a torn write");

@@ -583,6 +583,10 @@ impl Recovery {
                     self.dropped = recovered.dropped;
                     self.rescue(replaying.log.dropped_hard_state(), recovered.hard_state);
                     self.check_end(recovered.wal.mark())?;
+                    // A forced start continues with whatever is left.
+                    if let Some(error) = replaying.log.damaged_tail().filter(|_| !self.alone) {
+                        return Err(error.into());
+                    }
                     if Bug::TrustedCache.is_planted() {
                         recovered.unproven.clear();
                     }
