@@ -1,6 +1,7 @@
 //! Scripted scenarios in which the leader is lost, or another member would be a better leader. The network
 //! has no other faults.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorra_core::format::Level;
@@ -127,14 +128,15 @@ impl CoreWorld {
         // A leader waits at most ten election timeouts before it transfers leadership to a better member. The
         // wait doubles for a second transfer.
         let (mut leaders, mut end) = (vec![leader], self.now + nanos(timeout * 14));
-        let mut has_moved_closer = false;
+        let mut moves_for_distance = BTreeSet::new();
         self.run_until(|world| {
-            let replica = world.leader().and_then(|it| world.members[it].replica());
-            has_moved_closer |=
-                replica.is_some_and(|it| it.leader_reason() == LeaderReason::Distance);
             if let Some(next) = world.leader().filter(|it| leaders.last() != Some(it)) {
                 leaders.push(next);
                 end = world.now + nanos(timeout * 25);
+            }
+            let replica = world.leader().and_then(|it| world.members[it].replica());
+            if replica.is_some_and(|it| it.leader_reason() == LeaderReason::Distance) {
+                moves_for_distance.insert(leaders.len() - 1);
             }
             world.now >= end || leaders.len() > voters.len()
         })?;
@@ -143,12 +145,13 @@ impl CoreWorld {
         }
         voters.iter().for_each(|seat| self.set_disturbed(Cause::Priority, *seat, false));
         // A round trip is measured with the clocks of both members. The simulated drift of several percent
-        // changes it by more than the delays of the links do.
-        let is_mismeasured =
-            has_moved_closer && self.swarm.clock_speed.0 != self.swarm.clock_speed.1;
+        // changes it by more than the delays of the links do. So with drift, leadership may return for distance.
+        if self.swarm.clock_speed.0 == self.swarm.clock_speed.1 {
+            moves_for_distance.clear();
+        }
         // The end of an earlier partition may have healed the network, and then it was not steady.
-        if self.network.is_impaired() && !is_mismeasured {
-            leadership::check_rests(&leaders)?;
+        if self.network.is_impaired() {
+            leadership::check_rests(&leaders, &moves_for_distance)?;
         }
         self.network.heal();
         self.come_to_rest("the members are close again")

@@ -1,5 +1,6 @@
 //! Assertions for scripted tests in which the leader changes.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorra_net::proto::PutRequest;
@@ -44,7 +45,7 @@ impl Scenario {
             leaders.dedup();
             self.wait(Duration::from_millis(100));
         }
-        self.check(leadership::check_rests(&leaders));
+        self.check(leadership::check_rests(&leaders, &BTreeSet::new()));
         self.leader()
     }
 }
