@@ -178,6 +178,12 @@ fn is_met<W: World>(
                     2 * hit >= voters().count().max(1)
                         || listed.iter().any(|(at, _)| has_led(*at) && is_hit(*at))
                 }
+                // A response can be judged after its member has stopped, when the member list is gone.
+                Scope::Listed
+                    if listed.is_empty() && all.last(Cause::Down, seat) >= Some(since) =>
+                {
+                    all.records.keys().any(|at| is_hit(*at))
+                }
                 Scope::Listed => listed.iter().map(|(at, _)| *at).chain(leader).any(is_hit),
                 Scope::Any => all.records.keys().any(|at| is_hit(*at)),
             }

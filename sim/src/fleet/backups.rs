@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorra_core::backup::{Catalog, Piece, Policy, Safeguards, Series, Task, log_piece};
+use quorra_core::format::Level;
 use quorra_core::raft::Index;
 use quorra_core::replica::{JobId, JobResult, Replica};
 
@@ -244,9 +245,16 @@ impl Fleet {
         catalog.is_some_and(|it| it.series().filter(is_own).any(|series| it.reaches(series, goal)))
     }
 
-    /// The series that `quorractl backup status` names at this member.
+    /// The series that `quorractl backup status` names at this member. Versions below format level 3
+    /// exchange no backup reports, so their leader is asked.
     fn backup_series(&self, seat: usize) -> Option<Series> {
-        self.machines[seat].replica()?.backup_health()?.progress?.series
+        let mut replica = self.machines[seat].replica()?;
+        if replica.levels().supported() < Level::Three {
+            let (leader, key) = (replica.raft().leader()?, replica.state().cluster_key());
+            let mut running = self.machines.iter().filter_map(|it| it.replica());
+            replica = running.find(|it| it.id() == leader && it.state().cluster_key() == key)?;
+        }
+        replica.backup_health()?.progress?.series
     }
 
     /// Checks that the backup includes entry `goal`, and that restoring it gives the committed state.

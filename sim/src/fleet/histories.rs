@@ -117,9 +117,29 @@ impl Fleet {
         }
     }
 
+    /// Takes a restored member out of its history if it follows a leader outside of it.
+    ///
+    /// That is legitimate only for a member that crashed before it had stored that the first entries of its
+    /// history were committed. Its state then has no history ID, like that of a member that was just restored.
+    fn leave_forgotten_history(&mut self, seat: usize) {
+        let (own, Some(replica)) = (self.machines[seat].history, self.machines[seat].replica())
+        else {
+            return;
+        };
+        let has_forgotten = replica.state().history().is_none() && replica.standing().is_restored();
+        let Some(leader) = replica.raft().leader().filter(|_| has_forgotten) else { return };
+        let is_inside =
+            self.machines.iter().any(|it| it.identity.id == leader && it.history == own);
+        if own.is_some() && self.histories.has_forked && !is_inside {
+            self.machines[seat].history = None;
+            self.shared.forget(self.machines[seat].identity.id);
+        }
+    }
+
     /// Runs the checks that all workloads share, after a member's start or event-loop iteration.
     pub(super) fn observe(&mut self, seat: usize) -> Verdict {
         self.begin_record(seat)?;
+        self.leave_forgotten_history(seat);
         if !self.histories.are_ignored
             && let Some(name) = self.machines[seat].replica().and_then(current_history)
         {

@@ -27,8 +27,10 @@ pub(crate) fn submit(world: &mut impl World, seat: usize, batch: (Lane, Ticket, 
     let activity = &mut stage.shared.seen.entry(seat).or_default().activity;
     activity.disk_batches += 1;
     for operation in &operations {
-        if let DiskOp::Publish(File::Checkpoint(index)) = operation {
-            activity.checkpoint = *index;
+        match operation {
+            DiskOp::Create(File::Checkpoint(index)) => activity.checkpoints.0 = *index,
+            DiskOp::Publish(File::Checkpoint(index)) => activity.checkpoints.1 = *index,
+            _ => {}
         }
     }
     member.disk.submit(lane, ticket, operations);
@@ -163,8 +165,9 @@ pub(super) fn damage(world: &mut impl World, seat: usize) -> bool {
         let is_replicated = is_fully_replicated(world, seat);
         world.crash(seat, Crash::Power);
         world.start_within(seat, 1_000);
-        // Damage to the newest records looks like a torn write. As with an older copy of a data directory, the
-        // cluster tolerates that together with other faults only if every other member has the lost entries.
+        // A zeroed sector in the newest records looks like a torn write. As with an older copy of a data
+        // directory, the cluster tolerates that together with other faults only if every other member has the
+        // lost entries.
         if !is_replicated && causes_silent_loss(world, seat, damage) {
             return false;
         }
