@@ -78,6 +78,10 @@ use crate::disk::File;
 use crate::identity::{ClusterId, Incarnation, MemberId};
 use crate::raft::Index;
 
+/// The reason that is reported for a record at the end of the WAL that no torn write explains.
+pub(crate) const DAMAGED_TAIL: &str =
+    "a record at the end of the WAL was damaged after it was written";
+
 /// The owner of a WAL, stored in every segment header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {

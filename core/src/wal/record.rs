@@ -20,6 +20,7 @@
 #![deny(clippy::arithmetic_side_effects, clippy::as_conversions)]
 
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use crc32c::crc32c;
@@ -233,14 +234,6 @@ impl RecordHeader {
     }
 }
 
-/// Whether `bytes` show that a record was written at this position, even if its header is damaged: they
-/// have its magic number, or name the position.
-pub(super) fn resembles_header(bytes: &[u8], segment: u64, offset: u64) -> bool {
-    let header = bytes.get(ALIGNMENT..).and_then(|rest| RecordHeader::decode_fields(Fields(rest)));
-    bytes.starts_with(&RECORD_MAGIC)
-        || header.is_some_and(|it| (it.segment, it.offset) == (segment, offset))
-}
-
 fn checksum_of(header: &[u8; RECORD_HEADER_BYTES]) -> u32 {
     header.split_first_chunk::<ALIGNMENT>().map_or(0, |(_, rest)| crc32c(rest))
 }
@@ -303,6 +296,24 @@ pub(super) fn decode_entries_into(
     bytes: &Bytes,
     entries: &mut Vec<Entry>,
 ) -> Result<(), &'static str> {
+    let (table, mut rest) = split_body(header, bytes)?;
+    entries.reserve_exact(table.len() / ROW_BYTES);
+    let mut index = header.previous_index;
+    for row in table.chunks_exact(ROW_BYTES) {
+        index = index.0.checked_add(1).map(Index).ok_or("an index exceeds 64 bits")?;
+        entries.push(decode_entry(Fields(row), index, &mut rest)?);
+    }
+    if rest.len() >= ALIGNMENT || rest.iter().any(|byte| *byte != 0) {
+        return Err("a record's padding is not zeros");
+    }
+    Ok(())
+}
+
+/// Returns a record's table, if it is intact, and the payloads and padding after it.
+fn split_body<'a>(
+    header: &RecordHeader,
+    bytes: &'a Bytes,
+) -> Result<(&'a [u8], Bytes), &'static str> {
     let overrun = "a record's entries do not fit its length";
     let length = usize::try_from(header.length).map_err(|_| overrun)?;
     let count = usize::try_from(header.entries).map_err(|_| overrun)?;
@@ -315,17 +326,26 @@ pub(super) fn decode_entries_into(
     if crc32c(table) != header.table_checksum {
         return Err("the checksum of a record's table does not match");
     }
-    entries.reserve_exact(count);
-    let mut rest = bytes.slice(table_end..length);
+    Ok((table, bytes.slice(table_end..length)))
+}
+
+/// Where the invalid payloads lie in a record. If its table is invalid, that is all that follows the header.
+pub(super) fn invalid_parts(header: &RecordHeader, bytes: &Bytes) -> Vec<Range<usize>> {
+    let length = usize::try_from(header.length).unwrap_or(usize::MAX).min(bytes.len());
+    let mut parts = Vec::new();
+    let Ok((table, mut rest)) = split_body(header, bytes) else {
+        parts.push(RECORD_HEADER_BYTES..length);
+        return parts;
+    };
     let mut index = header.previous_index;
     for row in table.chunks_exact(ROW_BYTES) {
-        index = index.0.checked_add(1).map(Index).ok_or("an index exceeds 64 bits")?;
-        entries.push(decode_entry(Fields(row), index, &mut rest)?);
+        index = Index(index.0.saturating_add(1));
+        let start = length.saturating_sub(rest.len());
+        if decode_entry(Fields(row), index, &mut rest).is_err() {
+            parts.push(start..length.saturating_sub(rest.len()));
+        }
     }
-    if rest.len() >= ALIGNMENT || rest.iter().any(|byte| *byte != 0) {
-        return Err("a record's padding is not zeros");
-    }
-    Ok(())
+    parts
 }
 
 fn decode_entry(

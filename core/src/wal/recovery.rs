@@ -29,9 +29,8 @@ use super::record::{
 };
 use super::replay::{End, Replay};
 use super::segments::{self, Segment, Segments};
-use super::tear::has_unwritten_sector;
 use super::writer::Newest;
-use super::{Found, Identity, Mark, RecoveryError, Wal};
+use super::{DAMAGED_TAIL, Found, Identity, Mark, RecoveryError, Wal, tear};
 use crate::disk::{DiskOp, DiskRead, File};
 use crate::identity::Incarnation;
 use crate::raft::{Entry, HardState, Index, Position};
@@ -124,7 +123,7 @@ pub struct Recovery {
     /// The same for the first segment that has non-zero bytes after `stop`.
     leftover: Option<Stop>,
     /// See [`Self::damaged_tail`].
-    damaged: Option<Stop>,
+    damaged: Option<Tail>,
     /// See [`Self::dropped_hard_state`].
     dropped_hard_state: Option<HardState>,
     /// See [`Self::upcoming`].
@@ -197,10 +196,10 @@ impl Recovery {
         self.dropped_hard_state
     }
 
-    /// After [`Step::Done`]: an error if the dropped tail begins with a record that was written completely and
+    /// After [`Step::Done`]: the dropped tail, if it begins with a record that was written completely and
     /// damaged afterwards. The member may have acknowledged that record.
-    pub(crate) fn damaged_tail(&self) -> Option<RecoveryError> {
-        self.damaged.map(|stop| corrupt(stop.segment, stop.offset, stop.reason))
+    pub(crate) fn damaged_tail(&self) -> Option<Tail> {
+        self.damaged
     }
 
     /// After [`Step::Committed`]: the read that the next step asks for, if there is one.
@@ -304,7 +303,7 @@ impl Recovery {
             Ok(next) => next,
             Err(reason) => {
                 if is_damaged_header(&cursor, &bytes) {
-                    self.note_damage(&cursor, &bytes, RECORD_HEADER, reason);
+                    self.note_damage(&cursor);
                 }
                 return Ok(self.stop(cursor, reason));
             }
@@ -319,20 +318,17 @@ impl Recovery {
                 self.accept(cursor, &header, checksum, entries)
             }
             Err(reason) => {
-                self.note_damage(&cursor, &bytes, u64::from(header.length), reason);
+                if !tear::explains_entries(&header, &bytes) {
+                    self.note_damage(&cursor);
+                }
                 Ok(self.stop(cursor, reason))
             }
         }
     }
 
-    /// Notes the first `length` bytes at the cursor as damaged, unless a torn write can explain that they are
-    /// invalid.
-    fn note_damage(&mut self, cursor: &Cursor, bytes: &[u8], length: u64, reason: &'static str) {
-        let (segment, offset) = (cursor.segment, cursor.offset);
-        let invalid = usize::try_from(length).ok().and_then(|length| bytes.get(..length));
-        if invalid.is_some_and(|it| !has_unwritten_sector(it, offset)) {
-            self.damaged.get_or_insert(Stop { segment, offset, reason });
-        }
+    fn note_damage(&mut self, cursor: &Cursor) {
+        let file = File::Segment(cursor.segment);
+        self.damaged.get_or_insert(Tail { file, offset: cursor.offset, reason: DAMAGED_TAIL });
     }
 
     /// Keeps a record's bytes until a later record proves that it was synced.
@@ -534,11 +530,11 @@ impl Recovery {
     }
 }
 
-/// Whether a record was written at the cursor, and its header is no longer intact.
+/// Whether the bytes at the cursor are neither a header that was written there, nor what a torn write leaves.
 fn is_damaged_header(cursor: &Cursor, bytes: &[u8]) -> bool {
     let position = (cursor.segment, cursor.offset);
-    record::resembles_header(bytes, cursor.segment, cursor.offset)
-        && !RecordHeader::decode(bytes).is_ok_and(|(it, _)| (it.segment, it.offset) == position)
+    !RecordHeader::decode(bytes).is_ok_and(|(it, _)| (it.segment, it.offset) == position)
+        && !tear::explains_header(bytes, cursor.offset)
 }
 
 pub(super) fn segment_of(found: &Found) -> Option<(u64, u64)> {

@@ -2,8 +2,8 @@
 //!
 //! Recovery cannot read past damage, because it needs every entry. A record's header, however, has
 //! its own checksum and names its own position, so the newest record can be found without the others.
-//! It counts only if it is intact and nothing but zeros follows it: anything else may be the remains
-//! of a newer vote.
+//! It counts only if nothing but zeros follows it, and none of its sectors is lost: otherwise a newer vote
+//! may have been there.
 
 #![deny(clippy::indexing_slicing, clippy::expect_used, clippy::panic)]
 #![deny(clippy::arithmetic_side_effects, clippy::as_conversions)]
@@ -15,7 +15,7 @@ use bytes::Bytes;
 use super::cursor::{Cursor, Phase};
 use super::record::{self, BadSegment, RECORD_HEADER_BYTES, RecordHeader, SegmentHeader, wide};
 use super::recovery::segment_of;
-use super::{Found, Identity};
+use super::{Found, Identity, tear};
 use crate::disk::DiskRead;
 use crate::identity::{ClusterId, MemberId};
 use crate::raft::HardState;
@@ -39,7 +39,7 @@ pub(crate) struct Survey {
     waiting: Vec<(u64, u64)>,
     cursor: Option<Cursor>,
     newest: Option<RecordHeader>,
-    /// Something that is not an intact record follows `newest`.
+    /// `newest` lacks a sector, or something that is not a record follows it.
     has_remains: bool,
 }
 
@@ -96,7 +96,7 @@ impl Survey {
                 continue;
             };
             match cursor.window(u64::from(header.length)) {
-                Ok(bytes) => self.has_remains = record::decode_entries(&header, &bytes).is_err(),
+                Ok(bytes) => self.has_remains = tear::explains_entries(&header, &bytes),
                 Err(read) => return Ok(Some(read)),
             }
             self.newest = Some(header);

@@ -1,17 +1,49 @@
-//! Decides whether an interrupted write can explain an unreadable record.
+//! Decides whether an interrupted write can explain an invalid record.
 //!
 //! A record is written over zeros that are already durable, and a disk writes each sector atomically. So a
-//! torn record has a sector in which its part is still all zeros. A record without such a sector was written
+//! torn record is invalid because one of its sectors is still all zeros. Any other invalid record was written
 //! completely and damaged afterwards, and the member may have acknowledged it. etcd uses the same test.
 
 #![deny(clippy::indexing_slicing, clippy::expect_used, clippy::panic)]
 #![deny(clippy::arithmetic_side_effects, clippy::as_conversions)]
 
-const SECTOR_BYTES: usize = 512;
+use core::ops::Range;
 
-/// Whether the part of `bytes` in some sector is all zeros. The bytes begin at this `offset` of their file.
-pub(super) fn has_unwritten_sector(bytes: &[u8], offset: u64) -> bool {
-    let used = usize::try_from(offset).map_or(0, |offset| offset % SECTOR_BYTES);
-    let (first, rest) = bytes.split_at(SECTOR_BYTES.saturating_sub(used).min(bytes.len()));
-    rest.chunks(SECTOR_BYTES).chain([first]).any(|part| part.iter().all(|byte| *byte == 0))
+use bytes::Bytes;
+
+use super::record::{self, RECORD_HEADER_BYTES, RecordHeader};
+
+const SECTOR_BYTES: usize = 512;
+/// Where a header has its commit index and its flags.
+const HEADER_END: Range<usize> = 96..RECORD_HEADER_BYTES;
+
+/// Whether a header may be invalid because it was never written, or only in part. `bytes` begin with the
+/// header, at this `offset` of their file.
+pub(super) fn explains_header(bytes: &[u8], offset: u64) -> bool {
+    // A short write can end inside a sector.
+    bytes.get(HEADER_END).is_none_or(is_zero)
+        || has_unwritten_sector(bytes, offset, 0..RECORD_HEADER_BYTES)
+}
+
+/// The same for the entries after a valid header. Only invalid parts count, because an intact value may hold
+/// any number of zeros.
+pub(super) fn explains_entries(header: &RecordHeader, bytes: &Bytes) -> bool {
+    let mut parts = record::invalid_parts(header, bytes).into_iter();
+    parts.any(|part| has_unwritten_sector(bytes, header.offset, part))
+}
+
+/// Whether a sector that overlaps this `part` of `bytes` is all zeros. What precedes `bytes` in their first
+/// sector is ignored, because an earlier write has put it there.
+fn has_unwritten_sector(bytes: &[u8], offset: u64, part: Range<usize>) -> bool {
+    let before = usize::try_from(offset).map_or(0, |offset| offset % SECTOR_BYTES);
+    let sectors = part.start.saturating_add(before) / SECTOR_BYTES
+        ..part.end.saturating_add(before).div_ceil(SECTOR_BYTES);
+    let start_of = |sector: usize| sector.saturating_mul(SECTOR_BYTES).saturating_sub(before);
+    let range_of =
+        |sector: usize| start_of(sector)..start_of(sector.saturating_add(1)).min(bytes.len());
+    sectors.map(range_of).any(|range| bytes.get(range).is_some_and(is_zero))
+}
+
+fn is_zero(bytes: &[u8]) -> bool {
+    bytes.iter().all(|byte| *byte == 0)
 }

@@ -56,6 +56,8 @@ pub(crate) struct Cluster {
     pub(crate) is_checked: bool,
     /// The replica option of the same name, for members started from now on.
     pub(crate) checkpoint_log_bytes: u64,
+    /// Whether the members that are started from now on may repair themselves.
+    pub(crate) repairs: bool,
     /// `--force-new-cluster`, for the members started from now on.
     pub(crate) alone: bool,
     /// `--strict-reconfig-check`, for the members started from now on.
@@ -112,6 +114,7 @@ impl Cluster {
             replies: BTreeMap::new(),
             is_checked: true,
             checkpoint_log_bytes: 128 << 10,
+            repairs: false,
             alone: false,
             is_strict: true,
             pre_vote: true,
@@ -216,6 +219,9 @@ impl Cluster {
         let options = self.options(id.0 * 1000 + starts, starts);
         let mut recovery =
             Recovery::start(options, found, Some(bootstrap), self.now).skipping_covered_wal(true);
+        if self.repairs {
+            recovery = recovery.repairing();
+        }
         if self.alone {
             recovery = recovery.forcing_new_cluster();
         }

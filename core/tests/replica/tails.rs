@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use quorra_core::disk::File;
-use quorra_core::identity::MemberId;
-use quorra_core::replica::RecoveryError;
+use quorra_core::identity::{ClusterId, MemberId};
+use quorra_core::replica::{Bootstrap, RecoveryError, Request};
 use quorra_core::time::Duration;
 use quorra_core::wal;
 
@@ -15,6 +15,7 @@ use crate::{put, put_revision, range, value_of};
 const ME: MemberId = MemberId(1);
 const WAL: File = File::Segment(1);
 const SECTOR_BYTES: usize = 512;
+const HEADER_BYTES: usize = 112;
 const VALUE: [u8; 1_100] = [b'v'; 1_100];
 
 fn content(cluster: &mut Cluster) -> &mut Vec<u8> {
@@ -23,18 +24,24 @@ fn content(cluster: &mut Cluster) -> &mut Vec<u8> {
 
 /// A member that has crashed right after it acknowledged a write, so that neither a later record nor the
 /// `mark` file shows that the write was synced. Also returns its record, up to the end of the value.
-fn crashed_after_a_write() -> (Cluster, Range<usize>) {
-    let mut cluster = Cluster::started(1);
-    put_revision(&cluster.call(ME, put("earlier", b"kept")));
+///
+/// The record has a second entry, whose value is all zeros. `shift` moves it within its sector.
+fn crashed_after_a_write(size: u64, shift: usize) -> (Cluster, Range<usize>) {
+    let mut cluster = Cluster::started(size);
+    let leader = cluster.leader().expect("one was elected");
+    cluster.ask(leader, Request::TransferLeadership(ME));
+    cluster.wait(|cluster| cluster.leader() == Some(ME));
+    put_revision(&cluster.call(ME, put("earlier", &vec![b'e'; shift])));
     pass(&mut cluster, Duration::from_secs(3));
     let mark = cluster.nodes[&ME].files[&File::Mark].clone();
+    cluster.queue(ME, put("zeros", &[0; 1_100]));
     put_revision(&cluster.call(ME, put("key", &VALUE)));
     cluster.kill(ME);
     cluster.nodes.get_mut(&ME).expect("it is a member").files.insert(File::Mark, mark);
     let bytes = content(&mut cluster);
     let value = bytes.windows(VALUE.len()).position(|it| it == VALUE).expect("it is logged");
     let start = bytes.windows(4).rposition(|it| it == b"QREC").expect("it has records");
-    assert!(start < value, "no record follows the write");
+    assert!((start + 1_100..start + 2_000).contains(&value), "the newest record has both writes");
     (cluster, start..value + VALUE.len())
 }
 
@@ -46,50 +53,82 @@ fn start(cluster: &mut Cluster) -> bool {
     value_of(&cluster.call(ME, range("key", false))).is_some()
 }
 
+fn assert_refused(cluster: &mut Cluster, record: &Range<usize>, damage: &str) {
+    let files = cluster.nodes[&ME].files.clone();
+    let error = cluster.try_start(ME).expect_err(damage);
+    let RecoveryError::Log(wal::RecoveryError::Corrupt { file, offset, .. }) = error else {
+        panic!("{damage}: {error}");
+    };
+    assert_eq!((file, offset), (WAL, record.start as u64), "{damage}");
+    assert!(error.to_string().contains("--force-new-cluster"), "{error}");
+    assert!(cluster.nodes[&ME].files == files, "{damage}");
+}
+
 #[test]
 fn a_flipped_bit_in_the_newest_record_stops_the_start_and_changes_no_file() {
-    let (mut cluster, record) = crashed_after_a_write();
-    for at in record.clone() {
-        content(&mut cluster)[at] ^= 1 << (at % 8);
-        let files = cluster.nodes[&ME].files.clone();
-        match cluster.try_start(ME) {
-            Err(RecoveryError::Log(wal::RecoveryError::Corrupt { file, offset, .. })) => {
-                assert_eq!((file, offset), (WAL, record.start as u64), "byte {at}");
-            }
-            other => panic!("byte {at}: {other:?}"),
+    for shift in (0..SECTOR_BYTES).step_by(8) {
+        let (mut cluster, record) = crashed_after_a_write(1, shift);
+        let header = record.start..record.start + HEADER_BYTES;
+        for at in header.chain(record.end - VALUE.len()..record.end).step_by(11) {
+            content(&mut cluster)[at] ^= 1 << (at % 8);
+            assert_refused(&mut cluster, &record, &format!("byte {at} of {record:?}"));
+            content(&mut cluster)[at] ^= 1 << (at % 8);
         }
-        assert!(cluster.nodes[&ME].files == files);
-        content(&mut cluster)[at] ^= 1 << (at % 8);
-    }
-    assert!(start(&mut cluster));
-}
-
-#[test]
-fn a_write_of_which_any_sectors_are_missing_is_dropped() {
-    for missing in 1..8 {
-        let (mut cluster, record) = crashed_after_a_write();
-        let is_missing =
-            |at: &usize| missing >> (at / SECTOR_BYTES - record.start / SECTOR_BYTES) & 1 == 1;
-        let bytes = content(&mut cluster);
-        (record.start..record.end + SECTOR_BYTES).filter(is_missing).for_each(|at| bytes[at] = 0);
-        assert!(!start(&mut cluster), "{missing:b}");
+        assert!(start(&mut cluster));
     }
 }
 
 #[test]
-fn bytes_that_never_were_a_record_are_dropped() {
-    let (mut cluster, record) = crashed_after_a_write();
-    content(&mut cluster)[record].fill(0xab);
-    assert!(!start(&mut cluster));
+fn an_overwritten_newest_record_stops_the_start() {
+    let (mut cluster, record) = crashed_after_a_write(1, 0);
+    content(&mut cluster)[record.clone()].fill(0xab);
+    assert_refused(&mut cluster, &record, "it is overwritten");
+}
+
+#[test]
+fn a_write_that_lacks_any_sector_is_dropped() {
+    for shift in (0..SECTOR_BYTES).step_by(8) {
+        let (mut cluster, record) = crashed_after_a_write(1, shift);
+        let intact = cluster.nodes[&ME].files.clone();
+        for sector in record.start / SECTOR_BYTES..record.end.div_ceil(SECTOR_BYTES) {
+            cluster.nodes.get_mut(&ME).expect("it is a member").files = intact.clone();
+            let part = record.start.max(sector * SECTOR_BYTES)..(sector + 1) * SECTOR_BYTES;
+            let was_zero = intact[&WAL][part.clone()].iter().all(|byte| *byte == 0);
+            content(&mut cluster)[part].fill(0);
+            assert_eq!(start(&mut cluster), was_zero, "sector {sector} of {record:?}");
+            cluster.kill(ME);
+        }
+    }
+}
+
+#[test]
+fn a_short_write_that_ends_before_its_last_sector_is_dropped() {
+    let (mut cluster, record) = crashed_after_a_write(1, 0);
+    let intact = cluster.nodes[&ME].files.clone();
+    for end in (record.start..record.end - SECTOR_BYTES).step_by(7) {
+        cluster.nodes.get_mut(&ME).expect("it is a member").files = intact.clone();
+        content(&mut cluster)[end..].fill(0);
+        assert!(!start(&mut cluster), "byte {end} of {record:?}");
+        cluster.kill(ME);
+    }
 }
 
 #[test]
 fn a_forced_start_drops_the_damaged_record_for_good() {
-    let (mut cluster, record) = crashed_after_a_write();
+    let (mut cluster, record) = crashed_after_a_write(1, 0);
     content(&mut cluster)[record.end - 1] ^= 1;
     for is_forced in [true, false] {
         cluster.alone = is_forced;
         assert!(!start(&mut cluster));
         cluster.kill(ME);
     }
+}
+
+#[test]
+fn a_member_whose_newest_value_is_damaged_repairs_itself() {
+    let (mut cluster, record) = crashed_after_a_write(3, 0);
+    content(&mut cluster)[record.end - 1] ^= 1;
+    let bootstrap = Bootstrap { cluster: ClusterId(0), member: ME, members: Vec::new() };
+    cluster.repairs = true;
+    assert!(cluster.recover(ME, bootstrap).expect("its vote is known").is_repairing());
 }

@@ -580,12 +580,15 @@ impl Recovery {
                     replaying.replayed.apply(entries, self.memory_limit)?;
                 }
                 wal::Step::Done(mut recovered) => {
-                    self.dropped = recovered.dropped;
+                    let damaged = replaying.log.damaged_tail();
+                    self.dropped = damaged.or(recovered.dropped);
                     self.rescue(replaying.log.dropped_hard_state(), recovered.hard_state);
                     self.check_end(recovered.wal.mark())?;
                     // A forced start continues with whatever is left.
-                    if let Some(error) = replaying.log.damaged_tail().filter(|_| !self.alone) {
-                        return Err(error.into());
+                    if let Some(wal::Tail { file, offset, reason }) =
+                        damaged.filter(|_| !self.alone)
+                    {
+                        return Err(wal::RecoveryError::Corrupt { file, offset, reason }.into());
                     }
                     if Bug::TrustedCache.is_planted() {
                         recovered.unproven.clear();

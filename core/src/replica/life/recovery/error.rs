@@ -67,6 +67,12 @@ const REPLACE: &str = "Check the disk. Then remove this member from the cluster 
                        export what is intact with: quorractl snapshot save --data-dir DIR \
                        --salvage FILE";
 
+/// The advice for a member whose WAL is intact except for its end.
+const REPLACE_OR_FORCE: &str = "Check the disk. Then remove this member from the cluster and add it \
+                                again with an empty data directory. If it is the only member left, \
+                                start it once with --force-new-cluster to continue without the end \
+                                of the WAL";
+
 /// The advice for files that a newer version wrote.
 const UPGRADE: &str = "Start that version or a newer one";
 
@@ -102,7 +108,9 @@ impl RecoveryError {
     #[must_use]
     pub fn finding(self) -> String {
         let text = self.to_string();
-        let found = [WAYS_BACK, REPLACE].into_iter().find_map(|advice| text.strip_suffix(advice));
+        let found = [WAYS_BACK, REPLACE, REPLACE_OR_FORCE]
+            .into_iter()
+            .find_map(|advice| text.strip_suffix(advice));
         found.unwrap_or(&text).trim_end_matches(['.', ' ']).into()
     }
 
@@ -166,6 +174,9 @@ impl fmt::Display for RecoveryError {
                 write!(f, "entry {index} was written by a newer version of Quorra. {UPGRADE}")
             }
             Self::Log(error @ wal::RecoveryError::Version(_)) => write!(f, "{error}. {UPGRADE}"),
+            Self::Log(error @ wal::RecoveryError::Corrupt { reason: wal::DAMAGED_TAIL, .. }) => {
+                write!(f, "{error}. {REPLACE_OR_FORCE}")
+            }
             Self::Log(error) => write!(f, "{error}. {REPLACE}"),
             Self::Lost { known, found: None } => write!(
                 f,
