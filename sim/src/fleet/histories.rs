@@ -40,6 +40,8 @@ pub(crate) struct Histories {
     all: Vec<History>,
     followers: Followers,
     named: BTreeMap<HistoryId, usize>,
+    /// The last incarnation of each machine in which its state had a history ID.
+    named_in: BTreeMap<usize, u64>,
     first_cluster: Option<ClusterId>,
     /// The checker of directories without a history. It stays empty.
     blank: Consensus,
@@ -111,6 +113,7 @@ impl Fleet {
         let known = self.histories.named.get(&name).copied().or(own);
         let history = known.unwrap_or_else(|| self.histories.begin());
         self.histories.named.insert(name, history);
+        self.histories.named_in.insert(seat, self.machines[seat].incarnation);
         if own.is_none() {
             self.void_if_known(history, self.machines[seat].identity.id);
             self.machines[seat].history = (!self.histories.all[history].is_void).then_some(history);
@@ -126,7 +129,11 @@ impl Fleet {
         else {
             return;
         };
-        let has_forgotten = replica.state().history().is_none() && replica.standing().is_restored();
+        let has_restarted =
+            self.histories.named_in.get(&seat) != Some(&self.machines[seat].incarnation);
+        let has_forgotten = has_restarted
+            && replica.state().history().is_none()
+            && replica.standing().is_restored();
         let Some(leader) = replica.raft().leader().filter(|_| has_forgotten) else { return };
         let is_inside =
             self.machines.iter().any(|it| it.identity.id == leader && it.history == own);

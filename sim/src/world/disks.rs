@@ -28,8 +28,8 @@ pub(crate) fn submit(world: &mut impl World, seat: usize, batch: (Lane, Ticket, 
     activity.disk_batches += 1;
     for operation in &operations {
         match operation {
-            DiskOp::Create(File::Checkpoint(index)) => activity.checkpoints.0 = *index,
-            DiskOp::Publish(File::Checkpoint(index)) => activity.checkpoints.1 = *index,
+            DiskOp::Create(File::Checkpoint(index)) => activity.begun_checkpoint = *index,
+            DiskOp::Publish(File::Checkpoint(index)) => activity.checkpoint = *index,
             _ => {}
         }
     }

@@ -29,8 +29,10 @@ const TURNS_MAX: u64 = 400;
 pub(crate) struct Activity {
     pub(super) turns: u64,
     pub(super) disk_batches: u64,
-    /// The index of the last checkpoint that it began, and of the last one that it published.
-    pub(super) checkpoints: (u64, u64),
+    /// The index of the last checkpoint that it published.
+    pub(super) checkpoint: u64,
+    /// The index of the last checkpoint that it began to write.
+    pub(super) begun_checkpoint: u64,
     /// When the writes that its disk has begun are done.
     pub(super) busy_until: u64,
 }
@@ -105,10 +107,13 @@ pub(crate) fn check(world: &mut impl World, settled: &[Sample], rested: &[Sample
             .require(turns <= turns_max, || format!("m{seat} takes {turns} turns a second"))?;
         // Disk writes are allowed if there is a new entry or checkpoint: a checkpoint that failed during the
         // faults is retried much later.
-        if settled.log == *log && settled.activity.checkpoints == activity.checkpoints {
+        if settled.log == *log && settled.activity.checkpoint == activity.checkpoint {
             let (stage, member) = world.at(*seat);
             let batches = activity.disk_batches - rested.activity.disk_batches;
-            Rule::Idle.require(batches == 0, || format!("m{seat} still writes to its disk"))?;
+            let is_retrying = settled.activity.begun_checkpoint != activity.begun_checkpoint;
+            Rule::Idle.require(batches == 0 || is_retrying, || {
+                format!("m{seat} still writes to its disk")
+            })?;
             Rule::Idle.require(stage.shared.durability.is_closed(member.id), || {
                 format!("no record vouches for the newest entries or vote in the WAL of m{seat}")
             })?;
