@@ -309,6 +309,10 @@ pub(super) fn decode_entries_into(
     Ok(())
 }
 
+fn table_end(header: &RecordHeader) -> Option<usize> {
+    usize::try_from(header.entries).ok()?.checked_mul(ROW_BYTES)?.checked_add(RECORD_HEADER_BYTES)
+}
+
 /// Returns a record's table, if it is intact, and the payloads and padding after it.
 fn split_body<'a>(
     header: &RecordHeader,
@@ -316,12 +320,8 @@ fn split_body<'a>(
 ) -> Result<(&'a [u8], Bytes), &'static str> {
     let overrun = "a record's entries do not fit its length";
     let length = usize::try_from(header.length).map_err(|_| overrun)?;
-    let count = usize::try_from(header.entries).map_err(|_| overrun)?;
-    let table_end = count
-        .checked_mul(ROW_BYTES)
-        .and_then(|table| table.checked_add(RECORD_HEADER_BYTES))
-        .filter(|end| *end <= length && length <= bytes.len())
-        .ok_or(overrun)?;
+    let table_end =
+        table_end(header).filter(|end| *end <= length && length <= bytes.len()).ok_or(overrun)?;
     let table = bytes.get(RECORD_HEADER_BYTES..table_end).ok_or(overrun)?;
     if crc32c(table) != header.table_checksum {
         return Err("the checksum of a record's table does not match");
@@ -329,12 +329,16 @@ fn split_body<'a>(
     Ok((table, bytes.slice(table_end..length)))
 }
 
-/// Where the invalid payloads lie in a record. If its table is invalid, that is all that follows the header.
+/// Where a record's invalid table or invalid payloads lie. Without the table, payloads cannot be checked, so
+/// they count only if they are all zeros, as after a short write.
 pub(super) fn invalid_parts(header: &RecordHeader, bytes: &Bytes) -> Vec<Range<usize>> {
     let length = usize::try_from(header.length).unwrap_or(usize::MAX).min(bytes.len());
     let mut parts = Vec::new();
     let Ok((table, mut rest)) = split_body(header, bytes) else {
-        parts.push(RECORD_HEADER_BYTES..length);
+        let end = table_end(header).unwrap_or(length).min(length);
+        let has_payloads =
+            bytes.get(end..length).is_some_and(|it| it.iter().any(|byte| *byte != 0));
+        parts.push(RECORD_HEADER_BYTES..if has_payloads { end } else { length });
         return parts;
     };
     let mut index = header.previous_index;

@@ -14,15 +14,17 @@ use bytes::Bytes;
 use super::record::{self, RECORD_HEADER_BYTES, RecordHeader};
 
 const SECTOR_BYTES: usize = 512;
-/// Where a header has its commit index and its flags.
-const HEADER_END: Range<usize> = 96..RECORD_HEADER_BYTES;
+/// Where a header has its commit index. Only its flags follow, which are usually zero.
+const COMMIT_INDEX_AT: usize = 96;
 
 /// Whether a header may be invalid because it was never written, or only in part. `bytes` begin with the
 /// header, at this `offset` of their file.
 pub(super) fn explains_header(bytes: &[u8], offset: u64) -> bool {
-    // A short write can end inside a sector.
-    bytes.get(HEADER_END).is_none_or(is_zero)
-        || has_unwritten_sector(bytes, offset, 0..RECORD_HEADER_BYTES)
+    // One flipped bit in unused space does not show that a record was there.
+    let set_bits: u32 = bytes.iter().take(RECORD_HEADER_BYTES).map(|byte| byte.count_ones()).sum();
+    // A short write can end inside a sector, and leaves only zeros after that point.
+    let is_short = bytes.get(COMMIT_INDEX_AT..SECTOR_BYTES.min(bytes.len())).is_none_or(is_zero);
+    set_bits <= 1 || is_short || has_unwritten_sector(bytes, offset, 0..RECORD_HEADER_BYTES)
 }
 
 /// The same for the entries after a valid header. Only invalid parts count, because an intact value may hold

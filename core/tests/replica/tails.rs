@@ -16,6 +16,8 @@ const ME: MemberId = MemberId(1);
 const WAL: File = File::Segment(1);
 const SECTOR_BYTES: usize = 512;
 const HEADER_BYTES: usize = 112;
+const COMMIT_INDEX_AT: usize = 96;
+const TABLE_BYTES: usize = 2 * 17;
 const VALUE: [u8; 1_100] = [b'v'; 1_100];
 
 fn content(cluster: &mut Cluster) -> &mut Vec<u8> {
@@ -68,13 +70,36 @@ fn assert_refused(cluster: &mut Cluster, record: &Range<usize>, damage: &str) {
 fn a_flipped_bit_in_the_newest_record_stops_the_start_and_changes_no_file() {
     for shift in (0..SECTOR_BYTES).step_by(8) {
         let (mut cluster, record) = crashed_after_a_write(1, shift);
-        let header = record.start..record.start + HEADER_BYTES;
-        for at in header.chain(record.end - VALUE.len()..record.end).step_by(11) {
+        let header_and_table = record.start..record.start + HEADER_BYTES + TABLE_BYTES;
+        for at in header_and_table.chain(record.end - VALUE.len()..record.end).step_by(11) {
             content(&mut cluster)[at] ^= 1 << (at % 8);
             assert_refused(&mut cluster, &record, &format!("byte {at} of {record:?}"));
             content(&mut cluster)[at] ^= 1 << (at % 8);
         }
         assert!(start(&mut cluster));
+    }
+}
+
+#[test]
+fn a_zeroed_commit_index_does_not_pass_for_a_short_write() {
+    for shift in (0..SECTOR_BYTES).step_by(8) {
+        let (mut cluster, record) = crashed_after_a_write(1, shift);
+        content(&mut cluster)[record.start + COMMIT_INDEX_AT..][..8].fill(0);
+        assert_refused(&mut cluster, &record, &format!("{record:?}"));
+    }
+}
+
+#[test]
+fn a_flipped_bit_after_the_newest_record_does_not_stop_the_start() {
+    let (mut cluster, record) = crashed_after_a_write(1, 0);
+    let intact = cluster.nodes[&ME].files.clone();
+    let length = intact[&WAL][record.start + 8..].first_chunk().expect("it has a header");
+    let end = record.start + u32::from_le_bytes(*length) as usize;
+    for at in (end..end + 2 * SECTOR_BYTES).step_by(5) {
+        cluster.nodes.get_mut(&ME).expect("it is a member").files = intact.clone();
+        content(&mut cluster)[at] ^= 1 << (at % 8);
+        assert!(start(&mut cluster), "byte {at} after {record:?}");
+        cluster.kill(ME);
     }
 }
 
