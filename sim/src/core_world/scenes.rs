@@ -213,6 +213,8 @@ impl CoreWorld {
         self.run_until(|world| world.now >= marked)?;
         self.operate(seat, Workload::read_all(true), |operation| Waiting::Witness { operation });
         self.come_to_rest("a follower was read")?;
+        // An election may have begun a WAL write. If the crash tore it, the member could not repair itself.
+        self.run_until(|world| world.members[seat].disk.running(Lane::Log).next().is_none())?;
         self.crash(seat, Crash::Power);
         self.members[seat].disk.make_room_for_repair();
         self.members[seat].disk.flip_old_bit();
