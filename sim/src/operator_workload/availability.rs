@@ -134,7 +134,7 @@ impl OperatorWorld {
     }
 
     /// Whether this member has a quorum, counting the voters whose failure it may not have noticed yet, and the
-    /// ones that have no history yet and could still take its own.
+    /// restored ones that are about to learn its history.
     fn may_report_quorum(&self, at: usize) -> bool {
         let seen = self.availability.last_seen.into_iter().flatten();
         let recent = seen.filter(|(time, history, _)| {
@@ -142,10 +142,12 @@ impl OperatorWorld {
         });
         let mut heard =
             Vec::from_iter(recent.map(|it| it.2).chain(self.side_of(at).map(|it| it.1)));
-        let is_restored = self.fleet.machines[at].replica().map(|it| it.standing().is_restored());
-        let running = self.fleet.machines.iter().filter_map(|it| it.replica());
-        let alike = running.filter(|it| Some(it.standing().is_restored()) == is_restored);
-        heard.extend(alike.filter(|it| it.state().history().is_none()).map(Replica::id));
+        let is_restored = |it: &&Replica| it.standing().is_restored();
+        if self.fleet.machines[at].replica().as_ref().is_some_and(is_restored) {
+            let running = self.fleet.machines.iter().filter_map(|it| it.replica());
+            let waiting = running.filter(is_restored).filter(|it| it.state().history().is_none());
+            heard.extend(waiting.map(Replica::id));
+        }
         let voters = self.fleet.machines[at].voters();
         voters.iter().filter(|it| heard.contains(it)).count() > voters.len() / 2
     }
