@@ -11,6 +11,9 @@
 //!   padding           zeros up to a multiple of eight
 //! ```
 //!
+//! The lowest bit of `flags` marks a log reset. The bits above it count the record's sectors of zeros (see
+//! `tear`). Versions before 0.5.0 ignore that count and write zero.
+//!
 //! A record's checksum covers its header, which holds the table's checksum. The table holds the
 //! entries' checksums, which cover the payloads. So all data is covered, and payloads need no checksum
 //! besides the one that the leader computed. An entry's index is not stored: it follows from the
@@ -20,12 +23,11 @@
 #![deny(clippy::arithmetic_side_effects, clippy::as_conversions)]
 
 use alloc::vec::Vec;
-use core::ops::Range;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use crc32c::crc32c;
 
-use super::Identity;
+use super::{Identity, tear};
 use crate::format::WAL_VERSION as VERSION;
 use crate::identity::{ClusterId, Incarnation, MemberId};
 use crate::raft::{Entry, EntryKind, HardState, Index, Position, Term};
@@ -86,6 +88,8 @@ pub(super) struct RecordHeader {
     pub(super) commit_index: Index,
     /// This record resets the log to `base`, which invalidates the entries of all earlier records.
     pub(super) reset: bool,
+    /// How many sectors of zeros the record was written with.
+    pub(super) zero_sectors: u64,
 }
 
 /// A length as the format's 64 bits.
@@ -187,7 +191,7 @@ impl RecordHeader {
             self.base.index.0,
             self.previous_index.0,
             self.commit_index.0,
-            if self.reset { FLAG_RESET } else { 0 },
+            self.zero_sectors << 1 | if self.reset { FLAG_RESET } else { 0 },
         ];
         numbers.into_iter().for_each(|number| out.put_u64_le(number));
         assert!(out.is_empty(), "the layout above adds up");
@@ -212,7 +216,13 @@ impl RecordHeader {
         Self::decode_fields(Fields(fields)).map(|decoded| (decoded, checksum)).ok_or(short)
     }
 
+    /// The fields of a header that may be invalid.
+    pub(super) fn decode_unchecked(bytes: &[u8]) -> Option<Self> {
+        Self::decode_fields(Fields(bytes.get(ALIGNMENT..RECORD_HEADER_BYTES)?))
+    }
+
     fn decode_fields(mut fields: Fields<'_>) -> Option<Self> {
+        let flags = u64::from_le_bytes(*fields.0.last_chunk()?);
         Some(Self {
             length: fields.u32()?,
             previous_checksum: fields.u32()?,
@@ -229,7 +239,8 @@ impl RecordHeader {
             base: Position { term: fields.term()?, index: fields.index()? },
             previous_index: fields.index()?,
             commit_index: fields.index()?,
-            reset: fields.u64()? & FLAG_RESET != 0,
+            reset: flags & FLAG_RESET != 0,
+            zero_sectors: flags >> 1,
         })
     }
 }
@@ -255,8 +266,8 @@ pub(super) fn entry_bytes(entry: &Entry) -> usize {
     entry.payload.len().saturating_add(ROW_BYTES)
 }
 
-/// Appends a record; `header`'s length, count and table checksum are filled in here. Returns the
-/// record's checksum.
+/// Appends a record, and returns its checksum. The fields of `header` that describe the entries are filled in
+/// here.
 pub(super) fn encode(out: &mut BytesMut, mut header: RecordHeader, entries: &[Entry]) -> u32 {
     assert!(header.hard_state.vote != Some(MemberId(0)), "member 0 is nobody");
     let length = record_bytes(entries);
@@ -270,13 +281,16 @@ pub(super) fn encode(out: &mut BytesMut, mut header: RecordHeader, entries: &[En
     header.length = narrow(length);
     header.entries = narrow(entries.len());
     header.table_checksum = crc32c(&table);
-    let encoded = header.encode();
-    let end = out.len().saturating_add(length);
-    out.put_slice(&encoded);
+    let (start, end) = (out.len(), out.len().saturating_add(length));
+    out.put_bytes(0, RECORD_HEADER_BYTES);
     out.put_slice(&table);
     entries.iter().for_each(|entry| out.put_slice(&entry.payload));
     assert!(out.len() <= end, "a record is as long as its header says");
     out.resize(end, 0);
+    let (_, record) = out.split_at_mut(start);
+    header.zero_sectors = tear::zero_sectors(record, header.offset);
+    let encoded = header.encode();
+    record.split_at_mut(RECORD_HEADER_BYTES).0.copy_from_slice(&encoded);
     checksum_of(&encoded)
 }
 
@@ -303,8 +317,9 @@ pub(super) fn decode_entries_into(
         index = index.0.checked_add(1).map(Index).ok_or("an index exceeds 64 bits")?;
         entries.push(decode_entry(Fields(row), index, &mut rest)?);
     }
-    if rest.len() >= ALIGNMENT || rest.iter().any(|byte| *byte != 0) {
-        return Err("a record's padding is not zeros");
+    // The padding holds no data, so damage to it does not matter.
+    if rest.len() >= ALIGNMENT {
+        return Err("a record is longer than its entries");
     }
     Ok(())
 }
@@ -327,29 +342,6 @@ fn split_body<'a>(
         return Err("the checksum of a record's table does not match");
     }
     Ok((table, bytes.slice(table_end..length)))
-}
-
-/// Where a record's invalid table or invalid payloads lie. Without the table, payloads cannot be checked, so
-/// they count only if they are all zeros, as after a short write.
-pub(super) fn invalid_parts(header: &RecordHeader, bytes: &Bytes) -> Vec<Range<usize>> {
-    let length = usize::try_from(header.length).unwrap_or(usize::MAX).min(bytes.len());
-    let mut parts = Vec::new();
-    let Ok((table, mut rest)) = split_body(header, bytes) else {
-        let end = table_end(header).unwrap_or(length).min(length);
-        let has_payloads =
-            bytes.get(end..length).is_some_and(|it| it.iter().any(|byte| *byte != 0));
-        parts.push(RECORD_HEADER_BYTES..if has_payloads { end } else { length });
-        return parts;
-    };
-    let mut index = header.previous_index;
-    for row in table.chunks_exact(ROW_BYTES) {
-        index = Index(index.0.saturating_add(1));
-        let start = length.saturating_sub(rest.len());
-        if decode_entry(Fields(row), index, &mut rest).is_err() {
-            parts.push(start..length.saturating_sub(rest.len()));
-        }
-    }
-    parts
 }
 
 fn decode_entry(

@@ -318,7 +318,7 @@ impl Recovery {
                 self.accept(cursor, &header, checksum, entries)
             }
             Err(reason) => {
-                if !tear::explains_entries(&header, &bytes) {
+                if !tear::lacks_sector(&header, &bytes) {
                     self.note_damage(&cursor);
                 }
                 Ok(self.stop(cursor, reason))
@@ -534,7 +534,7 @@ impl Recovery {
 fn is_damaged_header(cursor: &Cursor, bytes: &[u8]) -> bool {
     let position = (cursor.segment, cursor.offset);
     !RecordHeader::decode(bytes).is_ok_and(|(it, _)| (it.segment, it.offset) == position)
-        && !tear::explains_header(bytes, cursor.offset)
+        && !tear::explains_header(bytes, cursor.segment, cursor.offset)
 }
 
 pub(super) fn segment_of(found: &Found) -> Option<(u64, u64)> {

@@ -96,7 +96,11 @@ impl Survey {
                 continue;
             };
             match cursor.window(u64::from(header.length)) {
-                Ok(bytes) => self.has_remains = tear::explains_entries(&header, &bytes),
+                Ok(bytes) => {
+                    // An older version does not count the zeros of an intact record.
+                    self.has_remains = tear::lacks_sector(&header, &bytes)
+                        && record::decode_entries(&header, &bytes).is_err();
+                }
                 Err(read) => return Ok(Some(read)),
             }
             self.newest = Some(header);

@@ -1,51 +1,60 @@
 //! Decides whether an interrupted write can explain an invalid record.
 //!
 //! A record is written over zeros that are already durable, and a disk writes each sector atomically. So a
-//! torn record is invalid because one of its sectors is still all zeros. Any other invalid record was written
-//! completely and damaged afterwards, and the member may have acknowledged it. etcd uses the same test.
+//! torn record has a sector of zeros where it should have data. Any other invalid record was written
+//! completely and damaged afterwards, and the member may have acknowledged it. etcd uses a similar test, but
+//! cannot tell a missing sector from zeros that a client has written.
 
 #![deny(clippy::indexing_slicing, clippy::expect_used, clippy::panic)]
 #![deny(clippy::arithmetic_side_effects, clippy::as_conversions)]
 
-use core::ops::Range;
-
-use bytes::Bytes;
-
-use super::record::{self, RECORD_HEADER_BYTES, RecordHeader};
+use super::record::{ALIGNMENT, RECORD_HEADER_BYTES, RecordHeader, wide};
 
 const SECTOR_BYTES: usize = 512;
-/// Where a header has its commit index. Only its flags follow, which are usually zero.
+/// Where the last two fields of a header begin.
 const COMMIT_INDEX_AT: usize = 96;
+const FLAGS_AT: usize = 104;
 
-/// Whether a header may be invalid because it was never written, or only in part. `bytes` begin with the
-/// header, at this `offset` of their file.
-pub(super) fn explains_header(bytes: &[u8], offset: u64) -> bool {
-    // One flipped bit in unused space does not show that a record was there.
-    let set_bits: u32 = bytes.iter().take(RECORD_HEADER_BYTES).map(|byte| byte.count_ones()).sum();
-    // A short write can end inside a sector, and leaves only zeros after that point.
-    let is_short = bytes.get(COMMIT_INDEX_AT..SECTOR_BYTES.min(bytes.len())).is_none_or(is_zero);
-    set_bits <= 1 || is_short || has_unwritten_sector(bytes, offset, 0..RECORD_HEADER_BYTES)
+/// Whether `bytes`, which begin at this `offset` of `segment`, may hold no valid header because none was
+/// written there, or only a part of one.
+pub(super) fn explains_header(bytes: &[u8], segment: u64, offset: u64) -> bool {
+    let claimed = RecordHeader::decode_unchecked(bytes).unwrap_or_default();
+    // Damage to unused space loses nothing, so there must be a sign that a record began here.
+    let has_begun = bytes.get(..ALIGNMENT).is_some_and(|front| !is_zero(front))
+        || (claimed.segment, claimed.offset) == (segment, offset);
+    // A short write can end inside a sector, and leaves only zeros after that point. Flags are usually
+    // zero, so in a record without entries the commit index must be missing too.
+    let has_entries = claimed.entries > 0 && u64::from(claimed.length) > wide(RECORD_HEADER_BYTES);
+    let end = if has_entries { FLAGS_AT } else { COMMIT_INDEX_AT };
+    let is_short = bytes.get(end..SECTOR_BYTES.min(bytes.len())).is_none_or(is_zero);
+    let count = if bytes_to_boundary(offset) < RECORD_HEADER_BYTES { 2 } else { 1 };
+    !has_begun || is_short || sectors(bytes, offset).take(count).any(is_zero)
 }
 
-/// The same for the entries after a valid header. Only invalid parts count, because an intact value may hold
-/// any number of zeros.
-pub(super) fn explains_entries(header: &RecordHeader, bytes: &Bytes) -> bool {
-    let mut parts = record::invalid_parts(header, bytes).into_iter();
-    parts.any(|part| has_unwritten_sector(bytes, header.offset, part))
+/// Whether the record at the start of `bytes` has more sectors of zeros than it was written with.
+pub(super) fn lacks_sector(header: &RecordHeader, bytes: &[u8]) -> bool {
+    let length = usize::try_from(header.length).unwrap_or(usize::MAX);
+    zero_sectors(bytes.get(..length).unwrap_or(bytes), header.offset) > header.zero_sectors
 }
 
-/// Whether a sector that overlaps this `part` of `bytes` is all zeros. What precedes `bytes` in their first
-/// sector is ignored, because an earlier write has put it there.
-fn has_unwritten_sector(bytes: &[u8], offset: u64, part: Range<usize>) -> bool {
-    let before = usize::try_from(offset).map_or(0, |offset| offset % SECTOR_BYTES);
-    let sectors = part.start.saturating_add(before) / SECTOR_BYTES
-        ..part.end.saturating_add(before).div_ceil(SECTOR_BYTES);
-    let start_of = |sector: usize| sector.saturating_mul(SECTOR_BYTES).saturating_sub(before);
-    let range_of =
-        |sector: usize| start_of(sector)..start_of(sector.saturating_add(1)).min(bytes.len());
-    sectors.map(range_of).any(|range| bytes.get(range).is_some_and(is_zero))
+/// The number of sectors in which a record at this `offset` has only zeros, not counting its header.
+pub(super) fn zero_sectors(record: &[u8], offset: u64) -> u64 {
+    let body = record.get(RECORD_HEADER_BYTES..).unwrap_or_default();
+    let sectors = sectors(body, offset.saturating_add(wide(RECORD_HEADER_BYTES)));
+    wide(sectors.filter(|it| !it.is_empty() && is_zero(it)).count())
 }
 
+/// Splits `bytes`, which begin at this `offset` of their file, at the boundaries of sectors.
+fn sectors(bytes: &[u8], offset: u64) -> impl Iterator<Item = &[u8]> {
+    let (first, rest) = bytes.split_at(bytes_to_boundary(offset).min(bytes.len()));
+    core::iter::once(first).chain(rest.chunks(SECTOR_BYTES))
+}
+
+fn bytes_to_boundary(offset: u64) -> usize {
+    SECTOR_BYTES.saturating_sub(usize::try_from(offset).map_or(0, |it| it % SECTOR_BYTES))
+}
+
+/// `bytes` must not be longer than a sector.
 fn is_zero(bytes: &[u8]) -> bool {
-    bytes.iter().all(|byte| *byte == 0)
+    [0; SECTOR_BYTES].starts_with(bytes)
 }

@@ -29,6 +29,10 @@ fn content(cluster: &mut Cluster) -> &mut Vec<u8> {
 ///
 /// The record has a second entry, whose value is all zeros. `shift` moves it within its sector.
 fn crashed_after_a_write(size: u64, shift: usize) -> (Cluster, Range<usize>) {
+    crashed_after_writing(size, shift, &VALUE)
+}
+
+fn crashed_after_writing(size: u64, shift: usize, written: &[u8]) -> (Cluster, Range<usize>) {
     let mut cluster = Cluster::started(size);
     let leader = cluster.leader().expect("one was elected");
     cluster.ask(leader, Request::TransferLeadership(ME));
@@ -37,14 +41,20 @@ fn crashed_after_a_write(size: u64, shift: usize) -> (Cluster, Range<usize>) {
     pass(&mut cluster, Duration::from_secs(3));
     let mark = cluster.nodes[&ME].files[&File::Mark].clone();
     cluster.queue(ME, put("zeros", &[0; 1_100]));
-    put_revision(&cluster.call(ME, put("key", &VALUE)));
+    put_revision(&cluster.call(ME, put("key", written)));
     cluster.kill(ME);
     cluster.nodes.get_mut(&ME).expect("it is a member").files.insert(File::Mark, mark);
     let bytes = content(&mut cluster);
-    let value = bytes.windows(VALUE.len()).position(|it| it == VALUE).expect("it is logged");
+    let value = bytes.windows(written.len()).position(|it| it == written).expect("it is logged");
     let start = bytes.windows(4).rposition(|it| it == b"QREC").expect("it has records");
     assert!((start + 1_100..start + 2_000).contains(&value), "the newest record has both writes");
-    (cluster, start..value + VALUE.len())
+    (cluster, start..value + written.len())
+}
+
+/// Where the record's padding ends.
+fn end_of(cluster: &mut Cluster, record: &Range<usize>) -> usize {
+    let length = content(cluster)[record.start + 8..].first_chunk().expect("it has a header");
+    record.start + u32::from_le_bytes(*length) as usize
 }
 
 /// Starts the member, and returns whether it has the last write.
@@ -81,6 +91,65 @@ fn a_flipped_bit_in_the_newest_record_stops_the_start_and_changes_no_file() {
 }
 
 #[test]
+fn zeros_that_a_client_has_written_do_not_pass_for_a_torn_write() {
+    for (shift, zeros) in (0..SECTOR_BYTES).step_by(8).flat_map(|it| [(it, 20), (it, 1_100)]) {
+        let value = [&VALUE[..], &vec![0; zeros]].concat();
+        let (mut cluster, record) = crashed_after_writing(1, shift, &value);
+        for at in [record.end - value.len(), record.end - zeros / 2] {
+            content(&mut cluster)[at] ^= 1;
+            assert_refused(&mut cluster, &record, &format!("byte {at} of {record:?}"));
+            content(&mut cluster)[at] ^= 1;
+        }
+    }
+}
+
+#[test]
+fn a_zeroed_magic_number_does_not_pass_for_unused_space() {
+    let (mut cluster, record) = crashed_after_a_write(1, 0);
+    assert!(record.start % SECTOR_BYTES < SECTOR_BYTES - 8, "the sector has more of the header");
+    content(&mut cluster)[record.start..][..8].fill(0);
+    assert_refused(&mut cluster, &record, "its start is zeroed");
+}
+
+/// Versions before 0.5.0 store a vote in just one such record.
+#[test]
+fn a_flipped_bit_in_a_newest_record_without_entries_stops_the_start() {
+    let mut cluster = Cluster::started(1);
+    pass(&mut cluster, Duration::from_secs(3));
+    let mark = cluster.nodes[&ME].files[&File::Mark].clone();
+    put_revision(&cluster.call(ME, put("key", b"value")));
+    pass(&mut cluster, Duration::from_secs(1));
+    cluster.kill(ME);
+    cluster.nodes.get_mut(&ME).expect("it is a member").files.insert(File::Mark, mark);
+    let bytes = content(&mut cluster);
+    let start = bytes.windows(4).rposition(|it| it == b"QREC").expect("it has records");
+    let record = start..start + HEADER_BYTES;
+    assert_eq!(end_of(&mut cluster, &record), record.end);
+    for at in record.clone() {
+        content(&mut cluster)[at] ^= 0x40;
+        assert_refused(&mut cluster, &record, &format!("byte {at} of {record:?}"));
+        content(&mut cluster)[at] ^= 0x40;
+    }
+}
+
+#[test]
+fn a_flipped_bit_in_the_padding_loses_nothing() {
+    let mut padded = 0;
+    for length in VALUE.len() - 8..VALUE.len() {
+        let (mut cluster, record) = crashed_after_writing(1, 0, &VALUE[..length]);
+        let bytes = &content(&mut cluster)[record.start + HEADER_BYTES..];
+        let payloads = [0, 17]
+            .map(|row| u32::from_le_bytes(*bytes[row..].first_chunk().expect("it has a table")));
+        let used = HEADER_BYTES + TABLE_BYTES + payloads.iter().sum::<u32>() as usize;
+        let padding = record.start + used..end_of(&mut cluster, &record);
+        padded += padding.len();
+        content(&mut cluster)[padding].fill(4);
+        assert!(start(&mut cluster), "{record:?}");
+    }
+    assert_eq!(padded, (0..8).sum::<usize>());
+}
+
+#[test]
 fn a_zeroed_commit_index_does_not_pass_for_a_short_write() {
     for shift in (0..SECTOR_BYTES).step_by(8) {
         let (mut cluster, record) = crashed_after_a_write(1, shift);
@@ -90,14 +159,15 @@ fn a_zeroed_commit_index_does_not_pass_for_a_short_write() {
 }
 
 #[test]
-fn a_flipped_bit_after_the_newest_record_does_not_stop_the_start() {
+fn damage_after_the_newest_record_does_not_stop_the_start() {
     let (mut cluster, record) = crashed_after_a_write(1, 0);
     let intact = cluster.nodes[&ME].files.clone();
-    let length = intact[&WAL][record.start + 8..].first_chunk().expect("it has a header");
-    let end = record.start + u32::from_le_bytes(*length) as usize;
-    for at in (end..end + 2 * SECTOR_BYTES).step_by(5) {
+    let end = end_of(&mut cluster, &record);
+    for (at, length) in
+        (end..end + 2 * SECTOR_BYTES).step_by(5).map(|at| (at, 1)).chain([(end + 8, 2_000)])
+    {
         cluster.nodes.get_mut(&ME).expect("it is a member").files = intact.clone();
-        content(&mut cluster)[at] ^= 1 << (at % 8);
+        content(&mut cluster)[at..at + length].fill(0xab);
         assert!(start(&mut cluster), "byte {at} after {record:?}");
         cluster.kill(ME);
     }

@@ -293,8 +293,22 @@ fn damaged_history() -> Writer {
     writer
 }
 
+/// The offsets of the padding bytes in a segment that ends with a record.
+fn padding_of(segment: &[u8]) -> Vec<usize> {
+    let number =
+        |at: usize| u32::from_le_bytes(*segment[at..].first_chunk().expect("it fits")) as usize;
+    let (mut start, mut padding) = (64, Vec::new());
+    while start < segment.len() {
+        let entries = (0..number(start + 20)).map(|row| 17 + number(start + 112 + 17 * row));
+        let end = start + number(start + 8);
+        padding.extend(start + 112 + entries.sum::<usize>()..end);
+        start = end;
+    }
+    padding
+}
+
 #[test]
-fn every_flipped_bit_below_a_promise_is_corruption() {
+fn every_flipped_bit_below_a_promise_is_corruption_unless_it_is_padding() {
     let writer = damaged_history();
     let (committed, recovered) = writer.disk.recover(Position::default()).expect("it is whole");
     assert_eq!((committed.len(), recovered.dropped), (5, None));
@@ -302,9 +316,16 @@ fn every_flipped_bit_below_a_promise_is_corruption() {
     let records = writer.disk.files.get(&file).expect("it is there");
     let end = records.iter().rposition(|byte| *byte != 0).expect("there are records");
     let promised = end.next_multiple_of(8) - 112;
+    let padding = padding_of(&records[..promised]);
+    assert!(!padding.is_empty());
     for bit in 0..promised * 8 {
         let mut disk = writer.disk.clone();
         disk.files.get_mut(&file).expect("it is there")[bit / 8] ^= 1 << (bit % 8);
+        if padding.contains(&(bit / 8)) {
+            let (entries, found) = disk.recover(Position::default()).expect("it holds no data");
+            assert_eq!((&entries, found.hard_state), (&committed, recovered.hard_state));
+            continue;
+        }
         let outcome = disk.recover(Position::default()).map(|_| ());
         let Err(RecoveryError::Corrupt { file: named, offset, .. }) = outcome else {
             panic!("bit {bit} was flipped unnoticed: {outcome:?}");
