@@ -30,7 +30,7 @@
 //!
 //! **A new term or vote is repeated.** No peer can restore a forgotten vote. So empty records after its batch
 //! carry it into the next disk block, in the same write. If either block is lost, recovery still finds it,
-//! even in a tail that it drops. The replica omits these records on a full disk.
+//! even in a tail that it drops.
 //!
 //! **Every start opens a new segment.** A dropped tail is never overwritten, because a later recovery
 //! could mistake its remains for newer records. The first record of the new segment continues the

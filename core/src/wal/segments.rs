@@ -54,7 +54,7 @@ enum Preparation {
 pub(super) struct Segments {
     identity: Identity,
     segment_bytes: u64,
-    ahead: u64,
+    pub(super) ahead: u64,
     held: VecDeque<Segment>,
     /// Whether the last held segment takes appends; after a recovery none does.
     open: bool,

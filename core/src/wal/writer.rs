@@ -138,6 +138,11 @@ impl Wal {
         self.segments.room()
     }
 
+    /// How many bytes are usually prepared ahead of the writer.
+    pub(crate) fn ahead(&self) -> u64 {
+        self.segments.ahead
+    }
+
     /// The space that a batch takes, in bytes.
     #[must_use]
     pub fn space_of(&self, batch: &LogBatch) -> u64 {

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use quorra_core::disk::File;
 use quorra_core::identity::{ClusterId, MemberId};
-use quorra_core::raft::{self, HardState};
+use quorra_core::raft::{self, HardState, LogBatch};
 use quorra_core::replica::{Bootstrap, Input, Message};
 use quorra_core::time::Duration;
+use quorra_core::wal::{Identity, Wal};
 
 use crate::cluster::Cluster;
 use crate::members::pass;
@@ -95,6 +96,44 @@ fn a_vote_in_the_lost_first_record_of_a_segment_survives_an_interrupted_start() 
     files.get_mut(&File::Segment(2)).expect("it is still there")[64..].fill(0);
     cluster.start(voter);
     assert_eq!(raft(&cluster, voter).hard_state(), voted);
+}
+
+#[test]
+fn a_new_member_without_a_mark_file_keeps_a_rescued_vote_through_an_interrupted_start() {
+    for is_removed in [false, true] {
+        let mut cluster = Cluster::new(3);
+        let id = MemberId(1);
+        cluster.pre_vote = false;
+        cluster.start(id);
+        pass(&mut cluster, Duration::from_millis(1));
+        cluster.kill(id);
+        let node = cluster.nodes.get_mut(&id).expect("it is a member");
+        node.files.remove(&File::Mark);
+        // The vote is in the WAL's first write, whose first sector is lost.
+        let voted = HardState { term: raft::Term(7), vote: Some(MemberId(2)) };
+        let identity = Identity::of_segment(&node.files[&WAL]).expect("it is intact");
+        let mut writer = Wal::create(identity, 1 << 20);
+        node.files.remove(&WAL);
+        node.write(writer.prepare(0));
+        writer.prepared();
+        for _ in 0..10 {
+            node.write(writer.append(&LogBatch { hard_state: Some(voted), ..LogBatch::default() }));
+        }
+        wal(&mut cluster, id)[64..512].fill(0);
+
+        let bootstrap = Bootstrap { cluster: ClusterId(0), member: id, members: Vec::new() };
+        cluster.recover(id, bootstrap).expect("it looks like a torn write");
+        // The process dies while it replaces the segment by an empty one.
+        wal(&mut cluster, id)[64..].fill(0);
+        if is_removed {
+            cluster.nodes.get_mut(&id).expect("it is a member").files.remove(&WAL);
+        }
+        cluster.start(id);
+        assert_eq!(raft(&cluster, id).hard_state(), voted);
+        (2..=3).for_each(|other| cluster.start(MemberId(other)));
+        cluster.wait(|cluster| cluster.leader().is_some());
+        put_revision(&cluster.call(id, put("key", b"value")));
+    }
 }
 
 /// Its peers would take a checkpoint as proof that the cluster has started, and would not bootstrap.

@@ -31,7 +31,7 @@ pub(crate) use repair::truncations;
 use repair::{Assessed, Assessment};
 use replayed::{Recent, Replayed};
 
-use super::origin::{Bootstrap, Life, Origin};
+use super::origin::{Bootstrap, Life, Origin, publish};
 use crate::codec::DecodeError;
 use crate::disk::{DiskOp, DiskRead, File};
 use crate::history::Foundation;
@@ -358,6 +358,8 @@ impl Recovery {
         let (operations, found) = repair::start_over(origin, &self.found);
         (self.found, self.stage) = (found, Stage::Start);
         (self.origin, self.remembered, self.damage, self.dropped) = (None, None, None, None);
+        // The new files hold the newest term and vote.
+        self.rescued = HardState::default();
         RecoveryStep::Write(operations)
     }
 
@@ -397,7 +399,7 @@ impl Recovery {
         // neither it nor a later one exists, WAL data is lost.
         let known = remembered.mark;
         let is_there = |found: &Found| matches!(found.file, File::Segment(n) if n >= known.segment);
-        if !self.alone && !self.found.iter().any(is_there) {
+        if !self.alone && remembered.has_wal() && !self.found.iter().any(is_there) {
             return Err(RecoveryError::Lost { known, found: None });
         }
         self.choose(self.checkpoints())
@@ -425,13 +427,22 @@ impl Recovery {
         }
     }
 
-    /// Updates the `mark` file, now that the end of the WAL is durable: see [`Remembered::restarted`].
+    /// Updates the `mark` file, now that the end of the WAL is durable: see [`Remembered::restarted`]. A new
+    /// member may not have that file yet, and gets it here if it has a rescued vote to keep.
     fn update_mark(
         &mut self,
         replayed: Box<Replayed>,
         recovered: Box<wal::Recovered>,
     ) -> Result<RecoveryStep, RecoveryError> {
         let rescued = self.rescued;
+        // A forced start creates the file itself, and leaves the rescued term behind.
+        if self.remembered.is_none() && !self.alone && rescued != HardState::default() {
+            let mut note = Remembered::default().restarted(recovered.wal.mark());
+            (note.member, note.rescued) = (Some(recovered.wal.identity().member), rescued);
+            note.tenure = Some(self.tenure(replayed.published.is_some()));
+            (self.remembered, self.stage) = (Some(note), Stage::Marking(replayed, recovered));
+            return Ok(RecoveryStep::Write(publish(File::Mark, note.file()).into()));
+        }
         let is_outdated = |it: &Remembered| it.prepared().next().is_some() || it.rescued != rescued;
         let Some(mut note) = self.remembered.filter(is_outdated) else {
             return self.finish(*replayed, *recovered);
@@ -604,7 +615,7 @@ impl Recovery {
     /// The member's ID if it may start a new WAL after its checkpoint: in a forced start, or as an initial
     /// member without a `mark` file.
     fn begins_behind(&self) -> Option<MemberId> {
-        match (self.remembered, &self.origin) {
+        match (self.remembered.filter(Remembered::has_wal), &self.origin) {
             (Some(known), _) => known.member.filter(|_| self.alone),
             (None, Some(origin)) if origin.is_founder() => Some(origin.bootstrap.member),
             _ => None,

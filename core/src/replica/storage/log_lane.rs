@@ -15,7 +15,7 @@ use crate::wal::Wal;
 
 /// How long the WAL must be idle before an empty batch records that all earlier batches were synced.
 const QUIET: Duration = Duration::from_millis(100);
-/// On a full disk, deletions are still accepted while this many preallocated bytes remain.
+/// The least preallocated space that a full disk keeps for elections.
 const FULL_ROOM_MIN: u64 = 64 << 10;
 /// How long to wait before a full disk is tried again.
 const FULL_RETRY: Duration = Duration::from_secs(1);
@@ -64,26 +64,16 @@ impl LogLane {
     /// Writes the held batches that fit in the preallocated space.
     pub(crate) fn write_held(&mut self, effects: &mut Effects) {
         while let Some((ticket, batch)) = self.held.front() {
-            if self.space_of(batch) > self.wal.room() {
+            if Wal::space_with(batch, true) > self.wal.room() {
                 break;
             }
             let ticket = *ticket;
-            let ops = self.wal.append_with(batch, self.repeats_votes());
+            let ops = self.wal.append_with(batch, true);
             self.held.pop_front();
             self.appends += 1;
             self.flight.push_back((ticket, self.appends));
             effects.push(Effect::Disk(Lane::Log, ticket, ops));
         }
-    }
-
-    /// Whether a new term or vote is written to two disk blocks. On a full disk, the last space is left for
-    /// more elections and for deletions.
-    fn repeats_votes(&self) -> bool {
-        !self.is_full()
-    }
-
-    fn space_of(&self, batch: &LogBatch) -> u64 {
-        Wal::space_with(batch, self.repeats_votes())
     }
 
     /// Everything up to this ticket is durable.
@@ -124,7 +114,7 @@ impl LogLane {
             return Vec::new();
         }
         self.retry_at = None;
-        let wanted = self.held.front().map_or(0, |(_, batch)| self.space_of(batch));
+        let wanted = self.held.front().map_or(0, |(_, batch)| Wal::space_with(batch, true));
         let operations = self.wal.prepare(wanted);
         // The space that could not be allocated may no longer be needed.
         self.is_full &= self.wal.preparing().is_some();
@@ -156,9 +146,10 @@ impl LogLane {
         self.is_full
     }
 
-    /// Whether preallocation failed and the remaining WAL space is too small even for deletions.
+    /// Whether preallocation failed and the remaining WAL space is too small even for deletions. With segments of
+    /// the usual size, what remains holds about a hundred new terms or votes.
     pub(crate) fn is_full(&self) -> bool {
-        self.is_full && self.wal.room() < FULL_ROOM_MIN
+        self.is_full && self.wal.room() < FULL_ROOM_MIN.max(self.wal.ahead() / 8)
     }
 
     /// The next timer deadline: the empty batch of an idle WAL, or a preallocation retry.

@@ -141,6 +141,11 @@ impl Remembered {
         notes.into_iter().flatten().max_by_key(|note| note.number)
     }
 
+    /// Whether the note shows that a WAL existed. One that only keeps a new member's rescued vote does not.
+    pub(crate) fn has_wal(&self) -> bool {
+        self.mark.segment > 0
+    }
+
     /// The prepared segments that the note names.
     pub(crate) fn prepared(self) -> impl Iterator<Item = Extent> {
         self.details.into_iter().flat_map(|it| it.prepared).filter(|extent| extent.segment > 0)

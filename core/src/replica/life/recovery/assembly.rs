@@ -49,7 +49,7 @@ impl Recovery {
     ///
     /// The `mark` file stores that, and is written soon after the first start. So if the file is missing, no
     /// version has run here for long, and the running time starts at zero.
-    fn tenure(&self, has_checkpoint: bool) -> Tenure {
+    pub(super) fn tenure(&self, has_checkpoint: bool) -> Tenure {
         let provenance = match (self.remembered, &self.origin) {
             (Some(note), _) => return note.tenure.unwrap_or_default(),
             (None, Some(origin)) if origin.repair.is_some() => Provenance::Unknown,
