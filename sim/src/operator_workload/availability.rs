@@ -133,21 +133,13 @@ impl OperatorWorld {
         voters.iter().filter(runs).count() > voters.len() / 2
     }
 
-    /// Whether this member has a quorum, counting the voters whose failure it may not have noticed yet, and the
-    /// restored ones that are about to learn its history.
+    /// Whether this member has a quorum, counting the voters whose failure it may not have noticed yet.
     fn may_report_quorum(&self, at: usize) -> bool {
         let seen = self.availability.last_seen.into_iter().flatten();
         let recent = seen.filter(|(time, history, _)| {
             self.fleet.now < time + PEER_TIMEOUT && Some(*history) == self.services[at].history
         });
-        let mut heard =
-            Vec::from_iter(recent.map(|it| it.2).chain(self.side_of(at).map(|it| it.1)));
-        let is_restored = |it: &&Replica| it.standing().is_restored();
-        if self.fleet.machines[at].replica().as_ref().is_some_and(is_restored) {
-            let running = self.fleet.machines.iter().filter_map(|it| it.replica());
-            let waiting = running.filter(is_restored).filter(|it| it.state().history().is_none());
-            heard.extend(waiting.map(Replica::id));
-        }
+        let heard = Vec::from_iter(recent.map(|it| it.2).chain(self.side_of(at).map(|it| it.1)));
         let voters = self.fleet.machines[at].voters();
         voters.iter().filter(|it| heard.contains(it)).count() > voters.len() / 2
     }

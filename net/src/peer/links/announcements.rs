@@ -211,11 +211,16 @@ impl Links {
 
     /// When this member last had contact with a quorum: each voter of some quorum has been heard from at that
     /// time or since. None if no quorum is connected.
+    ///
+    /// A peer that does not know its history yet does not count, because it may end up in another one.
     fn quorum_heard(&self, now: Instant) -> Option<Instant> {
         let voters = self.membership.members.values().filter(|it| !it.is_learner);
         let heard = |id: MemberId| {
             let peer = self.peers.get(&id).filter(|peer| peer.up)?;
-            Some(self.connections.get(peer.incoming.get(&Lane::Control)?)?.heard)
+            let control = self.connections.get(peer.incoming.get(&Lane::Control)?)?;
+            let has_history = control.announced == Announced::Nothing
+                || control.standing.is_some_and(|it| it.is_final());
+            has_history.then_some(control.heard)
         };
         let mut times = Vec::from_iter(
             voters.map(|it| if it.id == self.me { Some(now) } else { heard(it.id) }),
