@@ -34,13 +34,16 @@ impl Group {
     /// When the group began to back up, by its own clock. This is the earliest of its timestamps, because the
     /// clock may have been ahead at first and set back later.
     pub(super) fn born(&self, catalog: &Catalog) -> WallTime {
-        let first = self.series[0].begun;
+        // The series are in the order of their ends. One that began earlier may have gone on longer.
+        let first = self.series.iter().map(|it| it.begun).fold(self.newest().begun, WallTime::min);
         let Some(label) = self.label else { return first };
+        let labels = self.series.iter().filter_map(|it| catalog.label(*it)).map(|it| it.born);
         let heartbeats =
             self.series.iter().flat_map(|it| catalog.heartbeats(*it)).map(|it| it.time);
         let logs = self.series.iter().flat_map(|it| catalog.logs_after(*it, Index(0)));
         logs.map(|(_, log)| log.start_time())
             .chain(heartbeats)
+            .chain(labels)
             .fold(label.born.min(first), WallTime::min)
     }
 

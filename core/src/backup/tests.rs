@@ -413,6 +413,21 @@ fn a_child_is_followed_until_its_idle_parent_shows_that_it_runs() {
 }
 
 #[test]
+fn a_history_begins_with_its_earliest_series_even_if_that_one_ends_last() {
+    let (mut target, mut short) = (Target::labelled(1, 1), Target::new());
+    target.log(5);
+    short.label.born = hours(3);
+    short.begin_series(3);
+    let mut other = Target::new();
+    other.label = Label { born: hours(9), ..label(2) };
+    other.begin_series(9);
+    // Without its first heartbeat, only the name and the label of the first series show when it began.
+    target.files.retain(|name, _| !name.contains("heartbeat"));
+    target.files.extend(short.files.into_iter().chain(other.files));
+    assert_eq!(target.request(Goal::Time(hours(2))), Ok(2));
+}
+
+#[test]
 fn a_time_is_restored_only_as_far_as_the_heartbeats_reach() {
     let mut target = Target::labelled(1, 1);
     let last = target.log(1);
