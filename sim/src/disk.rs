@@ -120,6 +120,8 @@ type Batch = (Ticket, Vec<DiskOp>);
 struct Queue {
     waiting: VecDeque<Batch>,
     running: Vec<Batch>,
+    /// An I/O error has ended the lane's thread, so it performs nothing more until the next start.
+    has_ended: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -238,7 +240,7 @@ impl Disk {
     /// Starts queued work if the lane is idle. The caller must call `finish` after the returned time.
     pub fn begin(&mut self, lane: Lane) -> Option<Duration> {
         let queue = self.queue(lane);
-        if !queue.running.is_empty() || queue.waiting.is_empty() {
+        if queue.has_ended || !queue.running.is_empty() || queue.waiting.is_empty() {
             return None;
         }
         match lane {
@@ -264,6 +266,7 @@ impl Disk {
         };
         if std::mem::take(&mut self.condition.failing) {
             self.fail(&batches);
+            self.queue(lane).has_ended = true;
             return Completion { ticket: first, failure: Some(Failure::Io) };
         }
         let mut touched = Vec::new();

@@ -148,6 +148,18 @@ impl Ledger {
         self.directories[at] = Directory::default();
     }
 
+    /// Whether this state has the last write that the directory has applied, or cannot show that yet.
+    pub(super) fn is_continued_by(&self, at: usize, state: &State) -> bool {
+        let last = self.directories[at].writes.iter().enumerate().next_back();
+        state.is_blocked()
+            || last.is_none_or(|(position, it)| write_in(state, position) == Some(*it))
+    }
+
+    /// The directory's writes are now kept in a set-aside state.
+    pub(super) fn set_aside(&mut self, at: usize) {
+        self.directories[at].writes.clear();
+    }
+
     pub(super) fn copied(&mut self, from: usize, to: usize) {
         self.directories[to] = self.directories[from].clone();
         self.has_split = true;

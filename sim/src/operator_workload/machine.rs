@@ -9,7 +9,7 @@ use quorra_net::procedures::start::{self, Initial, Refusal};
 
 use super::intent::Intent;
 use super::settings::{Listing, Service};
-use super::{MILLISECOND, OperatorWorld};
+use super::{CLONE, MILLISECOND, OperatorWorld};
 use crate::check::{Rule, Verdict};
 use crate::coverage::Activity;
 use crate::disk::{Crash, Disk};
@@ -106,6 +106,24 @@ impl OperatorWorld {
         (service.advice, service.history, service.is_damaged) = Default::default();
         self.meetings.forget(at);
         self.ledger.wiped(at);
+        Ok(())
+    }
+
+    /// An older copy of a sole voter can become the leader of a member that has later writes. The member may
+    /// take that leader's state, if it has set its own aside with all of those writes.
+    pub(super) fn note_set_aside(&mut self, at: usize) -> Verdict {
+        let is_rival = self.services[at].history == self.services[CLONE].history
+            && self.ledger.are_split(at, CLONE);
+        let machine = &self.fleet.machines[at];
+        let Some(replica) = machine.replica().filter(|_| is_rival) else { return Ok(()) };
+        if self.ledger.is_continued_by(at, replica.state()) {
+            return Ok(());
+        }
+        if let Some(Ok(saved)) = machine.disk.salvage_outvoted() {
+            self.ledger.check_recovered(at, &saved.state)?;
+            self.ledger.set_aside(at);
+            self.services[at].seen = 0;
+        }
         Ok(())
     }
 

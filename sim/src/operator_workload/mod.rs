@@ -240,6 +240,7 @@ impl OperatorWorld {
 
     /// Compares a member's state with the ledger.
     fn observe(&mut self, at: usize) -> Verdict {
+        self.note_set_aside(at)?;
         let Some(replica) = self.fleet.machines[at].replica() else { return Ok(()) };
         let service = &mut self.services[at];
         if replica.raft().leader().is_some()
