@@ -46,6 +46,8 @@ pub(crate) struct SmallDisks {
     keys: Range<u64>,
     /// How many acknowledged values the store holds, including old revisions that are not compacted yet.
     values: u64,
+    /// The bytes that `fill` has written since the disk last had room for a snapshot and the reserve.
+    excess: u64,
 }
 
 fn key(number: u64) -> Bytes {
@@ -82,7 +84,7 @@ impl SmallDisks {
         fleet.deploy_voters();
         fleet.versions.request_finalization();
         fleet.tick_every(10 * MILLISECOND);
-        Self { fleet, value, overwrites_per_mille, keys: 0..0, values: 0 }
+        Self { fleet, value, overwrites_per_mille, keys: 0..0, values: 0, excess: 0 }
     }
 
     /// Runs up to the first rule that breaks.
@@ -108,12 +110,12 @@ impl SmallDisks {
     /// Writes through one member until it keeps rejecting writes, and checks that it does so neither too
     /// late nor too early.
     async fn fill(&mut self) -> Verdict {
-        let (seat, mut excess) = (self.any_seat(), 0);
+        let seat = self.any_seat();
+        self.excess = 0;
         while self.put(seat).await? {
-            let free = self.fleet.machines[seat].disk.free_bytes();
-            let is_short = free < self.data_bytes() + RESERVE_BYTES;
-            excess = if is_short { excess + self.value.len() as u64 } else { 0 };
-            Rule::Limit.require(excess <= 3 * STEP_BYTES, || {
+            self.excess += self.value.len() as u64;
+            self.note_room(seat);
+            Rule::Limit.require(self.excess <= 3 * STEP_BYTES, || {
                 self.describe(seat, "accepts writes without room for a snapshot and the reserve")
             })?;
         }
@@ -140,6 +142,7 @@ impl SmallDisks {
                 return Ok(false);
             }
             self.wait(RETRY_PAUSE).await?;
+            self.note_room(seat);
         }
         (self.keys.end, self.values) = (number + 1, self.values + 1);
         Ok(true)
@@ -214,6 +217,12 @@ impl SmallDisks {
 
     fn data_bytes(&self) -> u64 {
         self.values * self.value.len() as u64
+    }
+
+    fn note_room(&mut self, seat: usize) {
+        if self.fleet.machines[seat].disk.free_bytes() >= self.data_bytes() + RESERVE_BYTES {
+            self.excess = 0;
+        }
     }
 
     fn describe(&self, seat: usize, what: &str) -> String {
