@@ -80,7 +80,10 @@ fn a_full_disk_refuses_growth_only() {
     disk.condition.full = false;
     disk.condition.failing = true;
     assert_eq!(run(&mut disk, 4, vec![write(0, b"x")]).failure, Some(Failure::Io));
-    assert_eq!(run(&mut disk, 5, vec![write(0, b"x")]).failure, None);
+    disk.submit(Lane::Log, Ticket(5), vec![write(0, b"x")]);
+    assert_eq!(disk.begin(Lane::Log), None, "an I/O error ends the lane");
+    disk.crash(Crash::Process);
+    assert_eq!(run(&mut disk, 1, vec![write(0, b"x")]).failure, None);
 }
 
 #[test]
