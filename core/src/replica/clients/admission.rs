@@ -112,7 +112,7 @@ pub(crate) struct Shortage {
 }
 
 impl Shortage {
-    /// Why a command is refused, if it is. Deletions are accepted while the WAL has any room, because nothing
+    /// Why a command is refused, if it is. Deletions are accepted until the WAL is nearly full, because nothing
     /// else can free space. The members' own commands are never refused.
     pub(crate) fn refuse(self, body: &Body) -> Option<Failure> {
         let Self { log_is_full, space_is_short, short_of_memory } = self;
