@@ -221,6 +221,17 @@ impl RecordHeader {
         Self::decode_fields(Fields(bytes.get(ALIGNMENT..RECORD_HEADER_BYTES)?))
     }
 
+    /// If a single bit keeps a header from being valid, the position of its byte.
+    pub(super) fn flipped_byte(bytes: &[u8]) -> Option<usize> {
+        let header = bytes.first_chunk::<RECORD_HEADER_BYTES>()?;
+        let is_repaired = |at: usize, bit: u32| {
+            let mut repaired = *header;
+            repaired.get_mut(at).into_iter().for_each(|byte| *byte ^= 1 << bit);
+            Self::decode(&repaired).is_ok()
+        };
+        (0..RECORD_HEADER_BYTES).find(|at| (0..u8::BITS).any(|bit| is_repaired(*at, bit)))
+    }
+
     fn decode_fields(mut fields: Fields<'_>) -> Option<Self> {
         let flags = u64::from_le_bytes(*fields.0.last_chunk()?);
         Some(Self {

@@ -22,13 +22,21 @@ pub(super) fn explains_header(bytes: &[u8], segment: u64, offset: u64) -> bool {
     // Damage to unused space loses nothing, so there must be a sign that a record began here.
     let has_begun = bytes.get(..ALIGNMENT).is_some_and(|front| !is_zero(front))
         || (claimed.segment, claimed.offset) == (segment, offset);
-    // A short write can end inside a sector, and leaves only zeros after that point. Flags are usually
-    // zero, so in a record without entries the commit index must be missing too.
-    let has_entries = claimed.entries > 0 && u64::from(claimed.length) > wide(RECORD_HEADER_BYTES);
-    let end = if has_entries { FLAGS_AT } else { COMMIT_INDEX_AT };
-    let is_short = bytes.get(end..SECTOR_BYTES.min(bytes.len())).is_none_or(is_zero);
-    let count = if bytes_to_boundary(offset) < RECORD_HEADER_BYTES { 2 } else { 1 };
-    !has_begun || is_short || sectors(bytes, offset).take(count).any(is_zero)
+    let boundary = bytes_to_boundary(offset);
+    if !has_begun || bytes.get(..boundary).is_some_and(is_zero) {
+        return true;
+    }
+    // Otherwise the write must have ended within the header, and left only zeros after that point.
+    let ends_by = |at: usize| bytes.get(at..SECTOR_BYTES.min(bytes.len())).is_none_or(is_zero);
+    if claimed.entries > 0 && u64::from(claimed.length) > wide(RECORD_HEADER_BYTES) {
+        return ends_by(FLAGS_AT);
+    }
+    // A record without entries has zero flags unless it resets the log, and may have a commit index of zero.
+    // So if its checksum points to a single wrong bit, that bit must lie in a missing sector.
+    match RecordHeader::flipped_byte(bytes) {
+        Some(at) => at >= boundary && ends_by(boundary),
+        None => ends_by(COMMIT_INDEX_AT),
+    }
 }
 
 /// Whether the record at the start of `bytes` has more sectors of zeros than it was written with.
@@ -57,4 +65,70 @@ fn bytes_to_boundary(offset: u64) -> usize {
 /// `bytes` must not be longer than a sector.
 fn is_zero(bytes: &[u8]) -> bool {
     [0; SECTOR_BYTES].starts_with(bytes)
+}
+
+#[cfg(test)]
+#[allow(clippy::indexing_slicing, clippy::arithmetic_side_effects)]
+mod tests {
+    use alloc::vec::Vec;
+
+    use bytes::BytesMut;
+
+    use super::*;
+    use crate::identity::MemberId;
+    use crate::raft::{HardState, Index, Term};
+    use crate::wal::record;
+
+    /// Votes without entries at every position in a sector, each with its offset and followed by zeros.
+    fn votes() -> impl Iterator<Item = (u64, Vec<u8>)> {
+        let hard_state = HardState { term: Term(2), vote: Some(MemberId(3)) };
+        let kinds = [(0, false), (0, true), (4, false), (300, false), (300, true)];
+        (512..1_024).step_by(ALIGNMENT).flat_map(move |offset| {
+            kinds.map(|(commit, reset)| {
+                let header = RecordHeader {
+                    segment: 1,
+                    offset,
+                    sequence: 2,
+                    hard_state,
+                    previous_index: Index(commit),
+                    commit_index: Index(commit),
+                    reset,
+                    ..RecordHeader::default()
+                };
+                let mut bytes = BytesMut::new();
+                record::encode(&mut bytes, header, &[]);
+                bytes.resize(2 * SECTOR_BYTES, 0);
+                (offset, bytes.to_vec())
+            })
+        })
+    }
+
+    #[test]
+    fn a_flipped_bit_in_a_vote_is_a_tear_only_if_it_empties_a_sector() {
+        for (offset, intact) in votes() {
+            let boundary = bytes_to_boundary(offset);
+            let flips = [(0, 1), (5, 8), (20, 16), (56, 2), (64, 1), (96, 4), (104, 1), (111, 128)];
+            for (at, bit) in flips {
+                let mut bytes = intact.clone();
+                bytes[at] ^= bit;
+                let is_emptied = at >= boundary && bytes[boundary..].iter().all(|it| *it == 0);
+                assert_eq!(explains_header(&bytes, 1, offset), is_emptied, "{at} at {offset}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_vote_that_lacks_either_sector_is_torn() {
+        for (offset, intact) in votes() {
+            let boundary = bytes_to_boundary(offset);
+            for missing in [0..boundary, boundary..intact.len()] {
+                let mut bytes = intact.clone();
+                bytes[missing.clone()].fill(0);
+                assert!(
+                    bytes == intact || explains_header(&bytes, 1, offset),
+                    "{missing:?} at {offset}"
+                );
+            }
+        }
+    }
 }
