@@ -413,6 +413,24 @@ fn a_child_is_followed_until_its_idle_parent_shows_that_it_runs() {
 }
 
 #[test]
+fn a_child_with_a_slow_clock_does_not_replace_its_parent_for_a_time_at_which_that_ran() {
+    let (mut target, mut child) = (Target::labelled(1, 1), Target::new());
+    target.log(5);
+    let extent = target.catalog().extent(target.series);
+    let parent = Some(Parent { history: HistoryId(1), revision: 7, extent });
+    // By its own clock, the child has begun four hours before its parent ended.
+    child.label = Label { parent, born: hours(2), ..label(2) };
+    child.begin_series(2);
+    child.log(6);
+    target.files.extend(child.files);
+    assert_eq!(target.request(Goal::Time(hours(1))), Ok(1));
+    for hour in 3..=6 {
+        assert!(matches!(target.request(Goal::Time(hours(hour))), Err(Refusal::Ambiguous(_))));
+    }
+    assert_eq!(target.request(Goal::Time(hours(7))), Ok(7));
+}
+
+#[test]
 fn a_history_begins_with_its_earliest_series_even_if_that_one_ends_last() {
     let (mut target, mut short) = (Target::labelled(1, 1), Target::new());
     target.log(5);
