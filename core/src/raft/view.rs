@@ -1,5 +1,6 @@
 //! Read-only accessors for a member's consensus state.
 
+use super::log::entry_bytes;
 use super::quorum::majority;
 use super::role::Role;
 use super::{Configuration, HardState, Index, Position, Raft, RoleName, Term};
@@ -101,6 +102,11 @@ impl Raft {
     #[must_use]
     pub fn is_changing(&self) -> bool {
         self.state.log.first_change().is_some()
+    }
+
+    /// The size of the entries that the next batch for the WAL will hold.
+    pub(crate) fn unsubmitted_bytes(&self) -> usize {
+        self.state.log.entries_behind(self.state.writes.submitted_index()).map(entry_bytes).sum()
     }
 
     /// A snapshot is useful to this member only if its index is above this one.

@@ -73,6 +73,11 @@ impl Writes {
         self.durable_index
     }
 
+    /// The last entry that was submitted in a batch.
+    pub(super) fn submitted_index(&self) -> Index {
+        self.handed_index
+    }
+
     /// The commit index that a restart would recover.
     pub(super) fn durable_commit(&self) -> Index {
         self.durable_commit

@@ -26,6 +26,8 @@ pub(crate) struct Node {
     pub(crate) spoils: bool,
     /// The disk is full, except for the space that the replica has reserved.
     pub(crate) is_full: bool,
+    /// The disk has no space to preallocate more of the WAL.
+    pub(crate) fails_preallocation: bool,
     /// The disk has no space for a snapshot while it holds a state that was *set aside*: saved for the
     /// operator before a repair replaces it.
     pub(crate) is_tight: bool,
@@ -56,6 +58,8 @@ pub(crate) struct Cluster {
     pub(crate) is_checked: bool,
     /// The replica option of the same name, for members started from now on.
     pub(crate) checkpoint_log_bytes: u64,
+    /// The size of a WAL segment, for members started from now on.
+    pub(crate) segment_bytes: u64,
     /// Whether the members that are started from now on may repair themselves.
     pub(crate) repairs: bool,
     /// `--force-new-cluster`, for the members started from now on.
@@ -99,6 +103,7 @@ impl Cluster {
             stopped: None,
             spoils: false,
             is_full: false,
+            fails_preallocation: false,
             is_tight: false,
             disk_latency: Duration::ZERO,
             syncing: VecDeque::new(),
@@ -114,6 +119,7 @@ impl Cluster {
             replies: BTreeMap::new(),
             is_checked: true,
             checkpoint_log_bytes: 128 << 10,
+            segment_bytes: 64 << 10,
             repairs: false,
             alone: false,
             is_strict: true,
@@ -161,7 +167,7 @@ impl Cluster {
             },
             incarnation: Incarnation(incarnation),
             seed,
-            segment_bytes: 64 << 10,
+            segment_bytes: self.segment_bytes,
             checkpoint_log_bytes: self.checkpoint_log_bytes,
             entries_kept: 10,
             checkpoint_chunk_bytes: limits::CHECKPOINT_CHUNK_BYTES,
@@ -441,7 +447,9 @@ impl Node {
 
     fn lacks_room_for(&self, ops: &[DiskOp]) -> bool {
         let writes_snapshot = |op| matches!(op, &DiskOp::Write { file: File::Checkpoint(_), .. });
+        let preallocates = |op| matches!(op, &DiskOp::Zero { file: File::Segment(_), .. });
         self.is_tight && !self.set_aside_numbers().is_empty() && ops.iter().any(writes_snapshot)
+            || self.fails_preallocation && ops.iter().any(preallocates)
     }
 
     pub(crate) fn write(&mut self, ops: Vec<DiskOp>) {

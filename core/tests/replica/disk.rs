@@ -6,9 +6,9 @@
 use quorra_core::disk::File;
 use quorra_core::identity::MemberId;
 use quorra_core::raft::Notice;
-use quorra_core::replica::{Failure, Request, Response};
+use quorra_core::replica::{Failure, Input, Request, Response};
 use quorra_core::store::command::Body;
-use quorra_core::store::v2;
+use quorra_core::store::{v2, v3};
 use quorra_core::time::Duration;
 
 use crate::cluster::Cluster;
@@ -218,6 +218,45 @@ fn a_leader_without_room_takes_no_more_from_its_followers() {
         v2::Write::Delete { path: v2::Path::clean(b"/more"), directory: false, recursive: false };
     let removed = cluster.call(follower, Request::Write(Body::V2(delete))).outcome;
     assert!(matches!(removed, Ok(Response::V2(Ok(_)))), "{removed:?}");
+}
+
+/// An entry that waited for WAL space would keep all later votes from being written.
+#[test]
+fn a_deletion_that_exceeds_the_remaining_wal_is_refused_and_elections_go_on() {
+    for is_forwarded in [false, true] {
+        let mut cluster = Cluster::new(3);
+        (cluster.segment_bytes, cluster.checkpoint_log_bytes) = (4 << 20, 64 << 20);
+        cluster.start_all();
+        let leader = cluster.leader().expect("it was started");
+        let follower = *cluster.nodes.keys().find(|id| **id != leader).expect("three members");
+        let through = if is_forwarded { follower } else { leader };
+        // The follower with space left can only learn of the shortage from the leader.
+        for (id, node) in &mut cluster.nodes {
+            node.fails_preallocation = !is_forwarded || *id != follower;
+        }
+        let delete = |bytes: usize| {
+            let interval = v3::Interval::Key(vec![b'k'; bytes].into());
+            let delete = v3::DeleteRange { interval, previous: false };
+            Request::Write(Body::V3(v3::Write::DeleteRange(delete)))
+        };
+        while cluster.call(through, put("key", &[1; 20_000])).outcome.is_ok() {}
+
+        // About 1 MiB is left, and an eighth of that is kept for elections.
+        let too_large = cluster.call(through, delete(1 << 20)).outcome;
+        assert!(matches!(too_large, Err(Failure::NoSpace)), "{too_large:?}");
+        let together = [(); 3].map(|()| cluster.queue(through, delete(400_000)));
+        cluster.input(through, Input::Flush);
+        cluster.wait(|cluster| together.iter().all(|it| cluster.replies.contains_key(it)));
+        let failures = together.map(|it| cluster.replies[&it][0].outcome.clone().err());
+        assert_eq!(failures, [None, None, Some(Failure::NoSpace)]);
+
+        cluster.kill(leader);
+        cluster.wait(|cluster| cluster.leader().is_some());
+        assert!(cluster.call(follower, delete(100)).outcome.is_ok());
+        cluster.nodes.values_mut().for_each(|node| node.fails_preallocation = false);
+        pass(&mut cluster, Duration::from_secs(2));
+        assert!(cluster.call(follower, delete(1 << 20)).outcome.is_ok());
+    }
 }
 
 /// An empty mark file must stop the start, because it could hide a truncated WAL.

@@ -103,8 +103,8 @@ pub(crate) fn bytes_max(options: &Options, body: &Body) -> usize {
 /// The resources that this member is short of. They limit both local and forwarded writes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Shortage {
-    /// The WAL's disk has no room for any client write.
-    pub(crate) log_is_full: bool,
+    /// If the WAL cannot grow, the space in it that is left for clients' writes.
+    pub(crate) spare_log_bytes: Option<u64>,
     /// The disk has no room for writes that add data.
     pub(crate) space_is_short: bool,
     /// This member, or a voter, has reached its memory limit.
@@ -115,7 +115,8 @@ impl Shortage {
     /// Why a command is refused, if it is. Deletions are accepted until the WAL is nearly full, because nothing
     /// else can free space. The members' own commands are never refused.
     pub(crate) fn refuse(self, body: &Body) -> Option<Failure> {
-        let Self { log_is_full, space_is_short, short_of_memory } = self;
+        let Self { spare_log_bytes, space_is_short, short_of_memory } = self;
+        let log_is_full = spare_log_bytes == Some(0);
         if !(log_is_full || space_is_short || short_of_memory.is_some()) {
             return None;
         }

@@ -14,7 +14,7 @@ use crate::limits;
 use crate::raft::{EntryKind, Raft, Refused, RoleName, Term};
 use crate::replica::life::peers::Peers;
 use crate::replica::{Effect, Effects, Failure, Message, Options, RequestId};
-use crate::store::command::{self, Body, Command};
+use crate::store::command::{self, Body, Command, Space};
 use crate::store::membership::{Membership, MembershipError};
 use crate::store::v3;
 use crate::time::{Duration, Instant, Now, WallTime};
@@ -64,6 +64,15 @@ impl Way<'_> {
         self.awaits_key
             && !Command::decode(payload.clone())
                 .is_ok_and(|it| matches!(it.body, Body::ClusterKey(_)))
+    }
+
+    /// Whether a client's command is too large for a WAL that cannot grow. It would wait for disk space, and all
+    /// later votes would wait behind it.
+    fn overflows_log(&self, payload: &Bytes) -> bool {
+        let Some(spare) = self.shortage.spare_log_bytes else { return false };
+        (self.raft.unsubmitted_bytes() + payload.len()) as u64 > spare
+            && Command::decode(payload.clone())
+                .is_ok_and(|it| !matches!(it.body.space(), Space::Reserved))
     }
 
     /// Runs the leader's checks of a membership change. They are deferred while another change is pending,
@@ -193,6 +202,9 @@ impl Proposals {
         {
             return self.refuse(counter, Failure::Importing);
         }
+        if way.overflows_log(&payload) {
+            return self.refuse(counter, Failure::NoSpace);
+        }
         // A command may be appended only in the current term. A membership change has no such limit, because
         // it may wait at the leader across terms.
         let term = (kind == EntryKind::Command).then(|| way.raft.term());
@@ -314,7 +326,8 @@ fn has_to_wait(forwarded: &Forwarded, can_wait: bool, way: &mut Way<'_>) -> bool
             };
             let importing =
                 (way.awaits_import && body.is_client_write()).then_some(Failure::Importing);
-            importing.or_else(|| way.shortage.refuse(&body)).map(readable)
+            let overflow = way.overflows_log(payload).then_some(Failure::NoSpace);
+            importing.or(overflow).or_else(|| way.shortage.refuse(&body)).map(readable)
         };
     drop(body);
     let failure = match failure {

@@ -186,7 +186,7 @@ impl Replica {
         let names_term = self.raft.leader().is_some_and(|it| self.shares_level_four(it));
         let Self { now, member, options, raft, peers, proposals, machine, storage, .. } = self;
         let shortage = Shortage {
-            log_is_full: storage.is_full(),
+            spare_log_bytes: storage.spare_log_bytes(),
             space_is_short: storage.is_short(),
             short_of_memory,
         };

@@ -146,10 +146,14 @@ impl LogLane {
         self.is_full
     }
 
-    /// Whether preallocation failed and the remaining WAL space is too small even for deletions. With segments of
-    /// the usual size, what remains holds about a hundred new terms or votes.
-    pub(crate) fn is_full(&self) -> bool {
-        self.is_full && self.wal.room() < FULL_ROOM_MIN.max(self.wal.ahead() / 8)
+    /// If preallocation has failed, the WAL space that is left for clients' writes. The rest is kept for elections.
+    /// With segments of the usual size, it holds about a hundred new terms or votes.
+    pub(crate) fn spare_bytes(&self) -> Option<u64> {
+        self.is_full.then(|| {
+            let reserve = FULL_ROOM_MIN.max(self.wal.ahead() / 8);
+            let held: u64 = self.held.iter().map(|(_, batch)| Wal::space_with(batch, true)).sum();
+            self.wal.room().saturating_sub(reserve + held)
+        })
     }
 
     /// The next timer deadline: the empty batch of an idle WAL, or a preallocation retry.

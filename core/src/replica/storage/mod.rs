@@ -592,9 +592,9 @@ impl Storage {
         self.log.awaits_room()
     }
 
-    /// Whether the disk is too full for any write, even a deletion.
-    pub(super) fn is_full(&self) -> bool {
-        self.log.is_full()
+    /// If the WAL cannot grow, the space in it that is left for deletions.
+    pub(super) fn spare_log_bytes(&self) -> Option<u64> {
+        self.log.spare_bytes()
     }
 
     /// The next deadline of work that no disk completion triggers.
