@@ -68,7 +68,7 @@ fn is_zero(bytes: &[u8]) -> bool {
 }
 
 #[cfg(test)]
-#[allow(clippy::indexing_slicing, clippy::arithmetic_side_effects)]
+#[expect(clippy::indexing_slicing, reason = "a test may panic")]
 mod tests {
     use alloc::vec::Vec;
 
