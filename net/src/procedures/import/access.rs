@@ -17,12 +17,33 @@ use super::{CallError, Connection, Environment, Source, Stop};
 const DOWNLOAD_PAUSE: Duration = Duration::from_secs(10);
 /// The least time between two downloads from etcd 3.4, which gives no sign that a password has changed.
 const BLIND_DOWNLOAD_PAUSE: Duration = Duration::from_secs(30);
-/// The pause after a download is also at least this many times as long as the download.
+/// The pause after a download is also at least this many times as long as downloads take.
 const PAUSE_FACTOR: u32 = 20;
 /// How often the users of etcd 3.4 are listed. It has no auth revision to ask for.
 const LISTING_INTERVAL: Duration = Duration::from_secs(2);
 
 type Download<'a> = Pin<Box<dyn Future<Output = Result<Users, CallError>> + 'a>>;
+
+/// When the next download may begin. It is kept across reconnections, so that failures do not cause more
+/// downloads.
+pub(super) struct DownloadPace {
+    due: Instant,
+    last_duration: Duration,
+}
+
+impl DownloadPace {
+    pub(super) fn new(now: Instant) -> Self {
+        Self { due: now, last_duration: Duration::ZERO }
+    }
+
+    /// The shorter of the last two downloads counts, because a download also takes longer while either side
+    /// stalls. An old password would then stay valid for many times as long as the stall.
+    fn on_end(&mut self, began: Instant, now: Instant) {
+        let duration = now.since(began);
+        let shorter = duration.min(std::mem::replace(&mut self.last_duration, duration));
+        self.due = self.due.max(now + shorter.saturating_mul(PAUSE_FACTOR));
+    }
+}
 
 pub(super) struct Access<'a, E: Environment> {
     source: &'a Source<'a, E>,
@@ -32,9 +53,7 @@ pub(super) struct Access<'a, E: Environment> {
     listed: Option<((bool, Option<u64>), Instant)>,
     /// The running download and its start time.
     download: Option<(Download<'a>, Instant)>,
-    /// The earliest time for the next download. It is kept across reconnections, so that failures do not
-    /// cause more downloads.
-    download_due: &'a mut Instant,
+    pace: &'a mut DownloadPace,
 }
 
 fn failed(error: &CallError) -> Stop {
@@ -42,12 +61,8 @@ fn failed(error: &CallError) -> Stop {
 }
 
 impl<'a, E: Environment> Access<'a, E> {
-    pub(super) fn new(
-        source: &'a Source<'a, E>,
-        users: Users,
-        download_due: &'a mut Instant,
-    ) -> Self {
-        Self { source, users, listed: None, download: None, download_due }
+    pub(super) fn new(source: &'a Source<'a, E>, users: Users, pace: &'a mut DownloadPace) -> Self {
+        Self { source, users, listed: None, download: None, pace }
     }
 
     /// The cluster's users have been replaced with those of a snapshot.
@@ -82,10 +97,10 @@ impl<'a, E: Environment> Access<'a, E> {
         }
         if lacks_passwords(&users, revision)
             && self.download.is_none()
-            && *self.download_due <= env.now()
+            && self.pace.due <= env.now()
         {
             let pause = if revision.is_some() { DOWNLOAD_PAUSE } else { BLIND_DOWNLOAD_PAUSE };
-            *self.download_due = env.now() + pause;
+            self.pace.due = env.now() + pause;
             self.download = Some((Box::pin(self.source.connection().users()), env.now()));
         }
         Ok(self.replace(users))
@@ -101,8 +116,8 @@ impl<'a, E: Environment> Access<'a, E> {
     async fn take_download(&mut self) -> Option<Users> {
         let (env, (download, began)) = (self.source.env(), self.download.as_mut()?);
         let outcome = within(env, Duration::ZERO, download).await?;
-        let due = env.now() + env.now().since(*began).saturating_mul(PAUSE_FACTOR);
-        (self.download, *self.download_due) = (None, due.max(*self.download_due));
+        self.pace.on_end(*began, env.now());
+        self.download = None;
         outcome.inspect_err(|error| env.log(true, &failed(error).into_reason())).ok()
     }
 
@@ -131,4 +146,21 @@ impl<'a, E: Environment> Access<'a, E> {
 /// Whether a password may have changed since the last snapshot.
 fn lacks_passwords(users: &Users, revision: Option<u64>) -> bool {
     revision.map_or_else(|| users.has_users(), |revision| !users.are_from_revision(revision))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_downloads_that_are_slow_twice_in_a_row_lengthen_the_pause() {
+        let mut pace = DownloadPace::new(Instant(0));
+        let pauses = [600, 1, 600, 1, 5, 6].map(|seconds| {
+            let began = pace.due;
+            let end = began + Duration::from_secs(seconds);
+            pace.on_end(began, end);
+            pace.due.since(end)
+        });
+        assert_eq!(pauses, [0, 20, 20, 20, 20, 100].map(Duration::from_secs));
+    }
 }

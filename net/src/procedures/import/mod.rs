@@ -181,11 +181,11 @@ impl From<String> for Stop {
 /// Runs until the member stops.
 pub async fn run(env: &impl Environment, member: impl Member) {
     let mut link = Link::new(env, member);
-    let mut passwords_due = env.now();
+    let mut pace = access::DownloadPace::new(env.now());
     while link.await_job().await {
         let _interrupted = match link.phase() {
             Phase::Finished | Phase::Aborted => watch::run(env, &mut link).await,
-            _ => session::run(env, &mut link, &mut passwords_due).await,
+            _ => session::run(env, &mut link, &mut pace).await,
         };
     }
 }

@@ -17,9 +17,9 @@ use quorra_core::store::bolt::Bolt;
 use quorra_core::store::import::Feed;
 use quorra_core::store::live_import::{Fences, Lineage, Origin, Phase, Step, Users};
 use quorra_core::store::v3::{LeaseId, Pair};
-use quorra_core::time::{Duration, Instant};
+use quorra_core::time::Duration;
 
-use super::access::Access;
+use super::access::{Access, DownloadPace};
 use super::changes::Changes;
 use super::comparison::{Comparisons, Fingerprint};
 use super::concurrency::{both, race};
@@ -45,9 +45,9 @@ const OTHER_FENCE: &str = "the source has another CORRUPT alarm, so it is damage
 pub(super) async fn run<E: Environment, M: Member>(
     env: &E,
     link: &mut Link<'_, E, M>,
-    passwords_due: &mut Instant,
+    pace: &mut DownloadPace,
 ) -> Result<(), Stop> {
-    let stop = match attempt(env, link, passwords_due).await {
+    let stop = match attempt(env, link, pace).await {
         outcome @ (Ok(()) | Err(Stop::Interrupted)) => return outcome,
         Err(stop) => stop,
     };
@@ -76,7 +76,7 @@ pub(super) async fn run<E: Environment, M: Member>(
 async fn attempt<E: Environment, M: Member>(
     env: &E,
     link: &mut Link<'_, E, M>,
-    passwords_due: &mut Instant,
+    pace: &mut DownloadPace,
 ) -> Result<(), Stop> {
     let source = match Source::open(env, Some(link.report())).await {
         // A fenced source fails its health checks, so a load balancer stops routing to it. The fence must
@@ -97,7 +97,7 @@ async fn attempt<E: Environment, M: Member>(
         && report.progress.attempts > 0
         && report.progress.phase != Phase::Finishing;
     let session = async {
-        let access = Access::new(&source, link.inspect().await?.users, passwords_due);
+        let access = Access::new(&source, link.inspect().await?.users, pace);
         Session {
             env,
             source: &source,
