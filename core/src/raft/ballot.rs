@@ -32,25 +32,28 @@ pub(super) fn answer(
     assert!(request.pre || request.term == state.term(), "the term was checked before");
     let granted = is_granted(state, from, request, leader);
     let Request { term, pre, .. } = request;
+    if !granted {
+        refuse(state, from, pre, out);
+        return false;
+    }
+    // A granted pre-vote carries the requested term.
     if pre {
-        // A granted pre-vote carries the requested term. A rejection carries the current term.
-        let term = if granted { term } else { state.term() };
         state.claim_term(from, Message::Vote { term, pre, granted }, out);
         return false;
     }
-    if granted {
-        state.hard_state.vote = Some(from);
-        let needs = Needs { hard_state: state.hard_state, index: Index(0) };
-        state.claim(from, Message::Vote { term, pre, granted }, needs, out);
-    } else {
-        state.claim_term(from, Message::Vote { term, pre, granted }, out);
-    }
-    granted
+    state.hard_state.vote = Some(from);
+    let needs = Needs { hard_state: state.hard_state, index: Index(0) };
+    state.claim(from, Message::Vote { term, pre, granted }, needs, out);
+    true
 }
 
 /// Sends a vote rejection with the current term. This also informs the sender of a stale message of
 /// that term.
 pub(super) fn refuse(state: &mut Common, from: MemberId, pre: bool, out: &mut Output) {
+    // A wiped member has no term yet, and its peers would report a message without one as invalid.
+    if state.term() == Term(0) {
+        return;
+    }
     let refusal = Message::Vote { term: state.term(), pre, granted: false };
     state.claim_term(from, refusal, out);
 }
