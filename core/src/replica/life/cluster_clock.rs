@@ -122,6 +122,13 @@ impl ClusterClock {
         }
     }
 
+    /// Takes the time that the leader has reported when its log ended at `last`. Reports and entries use
+    /// different connections and can overtake each other, so the newer of the two counts.
+    pub(crate) fn on_leader_report(&mut self, now: Instant, time: WallTime, last: Position) {
+        self.on_stamp(now, last, time);
+        self.on_told(now, time, last >= self.newest);
+    }
+
     /// Takes the time from a peer whose log, which ends at `last`, is behind this member's or cannot be compared
     /// with it yet. The peer with the newest log wins, because an older log may predate a correction.
     pub(crate) fn on_rumour(&mut self, now: Instant, time: WallTime, last: Position) {
@@ -245,6 +252,18 @@ mod tests {
         assert_eq!(follower.known(at(6, 0).monotonic), Some(at(6, 0).wall));
         follower.on_entries(at(7, 0).monotonic, &written(2, 2, at(3, 0).wall), Term(2));
         assert_eq!(follower.known(at(7, 0).monotonic), Some(at(3, 0).wall), "it was set right");
+    }
+
+    /// Otherwise the follower would undo a correction of the time, and as the next leader keep TTLs for years.
+    #[test]
+    fn a_report_that_entries_have_overtaken_does_not_change_the_time() {
+        let mut follower = ClusterClock::new(Instant(0), WallTime(0));
+        follower.on_leader_report(at(1, 0).monotonic, at(1, -YEAR).wall, entry(1));
+        follower.on_stamp(at(3, 0).monotonic, entry(2), at(3, 0).wall);
+        follower.on_leader_report(at(4, 0).monotonic, at(2, -YEAR).wall, entry(1));
+        assert_eq!(follower.known(at(5, 0).monotonic), Some(at(5, 0).wall));
+        follower.on_leader_report(at(6, 0).monotonic, at(6, YEAR).wall, entry(2));
+        assert_eq!(follower.known(at(7, 0).monotonic), Some(at(7, YEAR).wall), "a later one does");
     }
 
     #[test]

@@ -226,13 +226,8 @@ impl Replica {
         match report.time.filter(|_| self.raft.role() != RoleName::Leader) {
             // A peer whose log is behind may have missed a correction of the cluster time.
             Some(time) if is_behind => self.clock.on_rumour(now, time, report.last()),
-            Some(time) => {
-                // The leader's entries up to here are older than its report, even if they arrive later.
-                if is_leader {
-                    self.clock.on_stamp(now, report.last(), time);
-                }
-                self.clock.on_told(now, time, is_leader);
-            }
+            Some(time) if is_leader => self.clock.on_leader_report(now, time, report.last()),
+            Some(time) => self.clock.on_told(now, time, false),
             None => {}
         }
         let (hashes, is_fenced) = (report.hashes, report.wants_behind.is_some());
