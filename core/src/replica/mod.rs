@@ -389,6 +389,13 @@ impl Replica {
                 self.promote_learner(effects);
             }
         }
+        if self.storage.take_deadlock(self.options.raft.election_timeout * 2, &self.raft)
+            && self.raft.transfer_target().is_none()
+            && !self.is_frozen
+        {
+            // If no voter can take over, this is tried again after further failures.
+            _ = self.hand_over_to(None, LeaderReason::NoCommits, effects);
+        }
         self.advance_reports(effects);
         self.advance_failover(effects);
         self.advance_upgrade(effects);

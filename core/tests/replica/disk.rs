@@ -5,8 +5,8 @@
 
 use quorra_core::disk::File;
 use quorra_core::identity::MemberId;
-use quorra_core::raft::Notice;
-use quorra_core::replica::{Failure, Input, Request, Response};
+use quorra_core::raft::{self, Notice};
+use quorra_core::replica::{Failure, Input, Message, Request, Response};
 use quorra_core::store::command::Body;
 use quorra_core::store::{v2, v3};
 use quorra_core::time::Duration;
@@ -256,6 +256,53 @@ fn a_deletion_that_exceeds_the_remaining_wal_is_refused_and_elections_go_on() {
         cluster.nodes.values_mut().for_each(|node| node.fails_preallocation = false);
         pass(&mut cluster, Duration::from_secs(2));
         assert!(cluster.call(follower, delete(1 << 20)).outcome.is_ok());
+    }
+}
+
+/// The leader cannot write another snapshot before it commits, and cannot commit without those followers.
+#[test]
+fn a_leader_hands_over_if_its_quorum_waits_for_a_damaged_snapshot() {
+    for is_elected_again in [false, true] {
+        let mut cluster = Cluster::started(5);
+        cluster.is_checked = false;
+        let leader = cluster.leader().expect("it was started");
+        let others = Vec::from_iter(cluster.nodes.keys().copied().filter(|id| *id != leader));
+        let [successor, down, ref behind @ ..] = others[..] else { panic!("there are five") };
+        behind.iter().for_each(|id| cluster.kill(*id));
+        for number in 0..200 {
+            put_revision(&cluster.call(leader, put(&format!("k{number}"), &[7; 1000])));
+        }
+        let damage = |cluster: &mut Cluster| {
+            pass(cluster, Duration::from_secs(1));
+            let files = &mut cluster.nodes.get_mut(&leader).expect("it is a member").files;
+            let snapshot = files.iter_mut().rfind(|(file, _)| matches!(file, File::Checkpoint(_)));
+            snapshot.expect("it has a snapshot").1[10_000] ^= 1;
+        };
+        // The first damage makes the leader write a snapshot of its whole log, which reaches no follower.
+        damage(&mut cluster);
+        let last = cluster.nodes[&leader].replica.as_ref().expect("it runs").status().applied_index;
+        cluster.holds = Box::new(
+            move |_, _, message| matches!(message, Message::Raft(raft::Message::Chunk { chunk, .. }) if chunk.snapshot.index == last),
+        );
+        cluster.start(behind[0]);
+        cluster
+            .wait(|cluster| cluster.nodes[&leader].files.contains_key(&File::Checkpoint(last.0)));
+        cluster.kill(behind[0]);
+        cluster.holds = Box::new(|_, _, _| false);
+        damage(&mut cluster);
+
+        cluster.kill(down);
+        if is_elected_again {
+            cluster.wait(|cluster| cluster.leader().is_none());
+            cluster.holds = Box::new(move |from, _, _| from == successor);
+        }
+        behind.iter().for_each(|id| cluster.start(*id));
+        pass(&mut cluster, Duration::from_secs(10));
+        assert_eq!(cluster.leader(), Some(leader), "it has nothing to commit, or no successor");
+
+        cluster.holds = Box::new(|_, _, _| false);
+        put_revision(&cluster.call(successor, put("later", b"1")));
+        assert_eq!(cluster.leader(), Some(successor));
     }
 }
 

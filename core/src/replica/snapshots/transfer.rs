@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 
+use super::deadlock::Deadlock;
 use super::inbound::{Destination, Inbound, Installed, Taken};
 use super::outbound::{Outbound, Published};
 use crate::disk::DiskFailure;
@@ -24,6 +25,7 @@ use crate::time::Instant;
 pub(crate) struct Transfers {
     pub(crate) checkpoints: Checkpoints,
     pub(crate) outbound: Outbound,
+    pub(crate) deadlock: Deadlock,
     inbound: Option<Inbound>,
     attempts: u64,
     /// While set, no checkpoint begins and no received snapshot is completed: for example, until a diverged
@@ -37,6 +39,7 @@ impl Transfers {
         Self {
             checkpoints,
             outbound: Outbound::new(part_bytes),
+            deadlock: Deadlock::default(),
             inbound: None,
             attempts: 0,
             is_held_back: false,
@@ -76,6 +79,7 @@ impl Transfers {
     /// checkpoint.
     pub(crate) fn on_read(
         &mut self,
+        now: Instant,
         id: ReadId,
         bytes: Result<Bytes, DiskFailure>,
         term: Term,
@@ -87,6 +91,7 @@ impl Transfers {
             _ => {
                 if let Some(to) = self.outbound.on_read_failed(id) {
                     self.checkpoints.want();
+                    self.deadlock.on_failure(now, self.checkpoints.base().index, raft);
                     raft.snapshot_sent(to, None);
                 }
             }
@@ -111,6 +116,7 @@ impl Transfers {
                 // The follower may have rejected a damaged file, so write a new one for the next transfer.
                 if raft.match_index(from).is_some_and(|index| index < snapshot.index) {
                     self.checkpoints.want();
+                    self.deadlock.on_failure(now, snapshot.index, raft);
                 }
                 self.outbound.end(from, snapshot);
                 raft.snapshot_sent(from, None);

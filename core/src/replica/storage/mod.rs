@@ -508,7 +508,7 @@ impl Storage {
             self.outvoted.on_read(now, bytes, &mut self.bulk, effects);
         } else if self.transfers.outbound.owns(id) {
             let term = raft.term();
-            self.transfers.on_read(id, bytes, term, raft, effects);
+            self.transfers.on_read(now, id, bytes, term, raft, effects);
         }
         None
     }
@@ -555,6 +555,11 @@ impl Storage {
         raft: &mut Raft,
     ) {
         self.transfers.on_answer(now, from, snapshot, received, raft);
+    }
+
+    /// Whether an unusable snapshot has kept this leader from committing for this long. It is reported once.
+    pub(super) fn take_deadlock(&mut self, time: Duration, raft: &Raft) -> bool {
+        self.transfers.deadlock.take_if_lasting(time, raft)
     }
 
     /// A part of a snapshot came from the leader. `revision` is that of this member's state.

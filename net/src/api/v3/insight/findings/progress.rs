@@ -61,7 +61,9 @@ fn placement(standing: &Standing<'_>, view: View<'_>) -> Option<Finding> {
         LeaderReason::Elected | LeaderReason::Shutdown => return None,
         LeaderReason::Operator => "Priority and distance do not move it while this leader lasts.",
         LeaderReason::DiskSpace => "Free disk space on the previous leader.",
-        LeaderReason::NoCommits => "Check that large packets pass to and from the previous leader.",
+        LeaderReason::NoCommits => {
+            "Check the previous leader's disk, and that large packets pass to and from it."
+        }
         _ => "To turn such moves off, set --leader-placement=false.",
     };
     Some(Finding {
