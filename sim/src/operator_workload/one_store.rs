@@ -20,6 +20,8 @@ use crate::fleet::machine::peer_url;
 const GRACE: u64 = 5 * SECOND;
 /// A contact shorter than this may fall between two connection attempts, and go unnoticed.
 const REDIAL: u64 = 3 * SECOND / 2;
+/// How long a pause outlasts the contact that has caused it.
+const PAUSE: u64 = 4 * SECOND;
 
 /// The contact between two split machines, of which at least one has the other in its member list.
 #[derive(Debug, Default)]
@@ -33,6 +35,8 @@ struct Meeting {
     served: Vec<usize>,
     /// Whether the machine that has given way must keep refusing clients even after the contact ends.
     lasts: bool,
+    /// Whether both machines were willing to serve at some time since they met.
+    have_both_run: bool,
 }
 
 #[derive(Debug, Default)]
@@ -74,11 +78,14 @@ impl OperatorWorld {
             meeting.current += TICK;
             meeting.total += if meeting.current > REDIAL { TICK } else { 0 };
             let mut processes = pair.iter().flat_map(|at| &self.fleet.machines[*at].process);
+            let has_withdrawn = processes.any(|it| it.host.is_withdrawn());
+            meeting.have_both_run |= !has_withdrawn;
             // Early in a contact, a member may have stopped serving because of a third history, or still be
             // paused from an earlier contact. That decides nothing for this pair.
             let histories = BTreeSet::from_iter(self.services.iter().filter_map(|it| it.history));
-            let is_decided = (histories.len() == 2 && meeting.lasts || meeting.current > REDIAL)
-                && processes.any(|it| it.host.is_withdrawn());
+            let early = if meeting.have_both_run { REDIAL } else { PAUSE };
+            let is_decided =
+                (histories.len() == 2 && meeting.lasts || meeting.current > early) && has_withdrawn;
             if meeting.due.is_none() && (is_decided || meeting.total + REDIAL >= GRACE) {
                 meeting.due = Some(self.fleet.now);
                 self.fleet.trace.count("splits judged");
