@@ -66,11 +66,15 @@ impl Availability {
 
 impl OperatorWorld {
     pub(super) fn check_availability(&mut self) -> Verdict {
-        let now = self.fleet.now;
-        if now < self.availability.next_check {
+        if self.fleet.now < self.availability.next_check {
             return Ok(());
         }
-        self.availability.next_check = now + INTERVAL;
+        self.availability.next_check = self.fleet.now + INTERVAL;
+        self.check_availability_now()
+    }
+
+    pub(super) fn check_availability_now(&mut self) -> Verdict {
+        let now = self.fleet.now;
         for at in 0..MACHINES {
             let Some(process) = &self.fleet.machines[at].process else {
                 // After its restart, it may still hear what has just paused its peers.
