@@ -10,7 +10,7 @@ use quorra_core::backup::{Fitness, Goal, Progress, Refusal, Request, Series};
 use quorra_core::replica::Replica;
 
 use super::model::{Origin, Write};
-use super::{BackupWorld, SECOND};
+use super::{BackupWorld, SECOND, STEP};
 use crate::chance::nanos;
 use crate::check::{Rule, Verdict, Violation};
 
@@ -77,15 +77,19 @@ impl BackupWorld {
     }
 
     /// Waits until two verifications of the backup have finished, because the first may have begun before
-    /// this call.
+    /// this call. A new leader can report two at once, one of them inherited, so this also waits until the
+    /// upload of the newest write was due.
     fn await_verification(&mut self, number: usize) -> Result<Progress, Violation> {
         let interval = self.settings.safeguards.verify_interval + self.audit_interval();
         let round = nanos(interval) + self.target.objects.len() as u64 * READ_TIME;
         let verified = |world: &Self| world.clusters[number].progress()?.verified;
         let (before, mut seen) = (verified(self), BTreeSet::new());
+        let upload_time = nanos(self.settings.policy.log_interval) + STEP;
         let holds = self.wait(TAKEOVER_TIME + 2 * round, |world| {
+            let newest = world.model.histories[number].writes.last();
             seen.extend(verified(world).filter(|time| Some(*time) != before));
             seen.len() >= 2
+                && newest.is_none_or(|it| it.committed + upload_time <= world.now)
                 && verified(world).is_some()
                 && world.clusters[number].progress().is_some_and(|it| is_working(&it))
         })?;

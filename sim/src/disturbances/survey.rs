@@ -122,9 +122,9 @@ fn add_environment(stage: &Stage<'_>, seat: usize, member: &Seat<'_>, causes: &m
     let longest = stage.swarm.disk_latency.1.max(FAST_SYNC);
     let is_busy = stage.shared.disk_busy_until(seat) > stage.now + nanos(longest);
     causes.add_if(Cause::SlowDisk, disk.latency.1 > longest || is_busy);
-    // A member checks a full disk again after a second, but not while it is paused.
+    // A member checks a full disk again after a second. A pause or a slow disk delays that check.
     let was_full = stage.disturbances.last(Cause::FullDisk, seat);
-    let is_unaware = causes.has(Cause::Pause)
+    let is_unaware = (causes.has(Cause::Pause) || causes.has(Cause::SlowDisk))
         && was_full.is_some_and(|until| stage.disturbances.surveyed_at <= until + SECOND);
     causes.add_if(Cause::FullDisk, disk.full || is_unaware);
     causes.add_if(Cause::FailingDisk, disk.failing || disk.unreadable);
