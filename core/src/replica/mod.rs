@@ -176,9 +176,8 @@ impl Replica {
         let index = last_change.map_or(applied.index, |entry| entry.index);
         let recovered = Position { term: restored.hard_state.term, index };
         let random = Random::new(options.seed);
-        let mut clock = ClusterClock::new(now.monotonic, state.stamp());
+        let mut clock = ClusterClock::new(now.monotonic, state.stamp(), &restored.tail);
         clock.stored_lag = parts.remembered.unwrap_or_default().clock_lag;
-        clock.on_entries(now.monotonic, &restored.tail, recovered.term);
         let mut raft = Raft::new(raft_options, restored, now.monotonic, random);
         if let Some(hard_state) = parts.rewritten {
             raft.rewrite_hard_state(hard_state);

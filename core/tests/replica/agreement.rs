@@ -9,7 +9,7 @@ use quorra_core::disk::File;
 use quorra_core::identity::MemberId;
 use quorra_core::limits::SET_ASIDE_STATES_MAX;
 use quorra_core::raft::{self, Notice};
-use quorra_core::replica::{Message, Reply, Response};
+use quorra_core::replica::{Message, Reply, Request, Response};
 use quorra_core::time::Duration;
 
 use crate::cluster::Cluster;
@@ -98,6 +98,66 @@ fn a_delayed_entry_does_not_set_back_the_time_that_the_leader_has_reported() {
     cluster.release();
     cluster.wait(|_| reported.get().is_some());
     assert_eq!(reported.get(), Some(cluster.now.wall));
+}
+
+/// Returns the leader and a follower whose cluster time lags by nine seconds, because it has just received an
+/// old entry. Reports to it are held back. The key `/old` expires 91 seconds later.
+fn set_back_a_follower(cluster: &mut Cluster) -> (MemberId, MemberId) {
+    let leader = cluster.leader().expect("it was started");
+    let follower = MemberId(leader.0 % 3 + 1);
+    wait_seconds(cluster, 2);
+    cluster.holds = Box::new(move |_, to, _| to == follower);
+    cluster.call(leader, set("/old", "v", Some(100)));
+    wait_seconds(cluster, 9);
+    cluster.holds = Box::new(move |_, to, it| to == follower && matches!(it, Message::Report(_)));
+    cluster.wait(|it| lag(it, follower) >= 9 * SECOND);
+    (leader, follower)
+}
+
+fn lag(cluster: &Cluster, id: MemberId) -> i64 {
+    let replica = cluster.nodes[&id].replica.as_ref().expect("it runs");
+    cluster.now.wall.0 - replica.time(cluster.now).0
+}
+
+#[test]
+fn a_lock_keeps_its_ttl_if_all_members_restart_after_an_old_entry_has_set_the_time_back() {
+    let mut cluster = Cluster::started(3);
+    let (leader, follower) = set_back_a_follower(&mut cluster);
+    assert!(cluster.call(leader, Request::TransferLeadership(follower)).outcome.is_ok());
+    cluster.holds = Box::new(|_, _, _| false);
+    let expires = cluster.now.monotonic + Duration::from_secs(20);
+    cluster.call(follower, set("/lock", "v", Some(20)));
+    (1..=3).for_each(|id| cluster.kill(MemberId(id)));
+    cluster.start_all();
+    cluster.wait(|cluster| cluster.now.monotonic + Duration::from_millis(100) >= expires);
+    assert!(is_there(&cluster.call(follower, get("/lock"))));
+    wait_seconds(&mut cluster, 1);
+    assert!(!is_there(&cluster.call(follower, get("/lock"))));
+}
+
+#[test]
+fn a_restart_does_not_bring_back_a_lag_that_the_leader_has_corrected() {
+    let mut cluster = Cluster::started(3);
+    let (_, follower) = set_back_a_follower(&mut cluster);
+    wait_seconds(&mut cluster, 2);
+    cluster.holds = Box::new(|_, _, _| false);
+    wait_seconds(&mut cluster, 2);
+    (1..=3).for_each(|id| cluster.kill(MemberId(id)));
+    cluster.start(follower);
+    assert!(lag(&cluster, follower) < SECOND);
+}
+
+/// Otherwise the timestamps of a cluster that always has a pending TTL would stay wrong for a very long time.
+#[test]
+fn a_restart_of_all_members_completes_a_correction_of_their_wall_clocks() {
+    let mut cluster = Cluster::started(1);
+    cluster.call(MemberId(1), set("/lock", "v", Some(20)));
+    cluster.now.wall.0 += YEAR;
+    cluster.call(MemberId(1), put("k", b"v"));
+    wait_seconds(&mut cluster, 2);
+    cluster.kill(MemberId(1));
+    cluster.start_all();
+    assert!(lag(&cluster, MemberId(1)) < SECOND);
 }
 
 /// A stopped cluster of `size` members in which the key `k` has this value.

@@ -4,7 +4,7 @@ use quorra_core::disk::File;
 use quorra_core::history::Stage;
 use quorra_core::identity::MemberId;
 use quorra_core::peer_key::PeerKey;
-use quorra_core::replica::{Bootstrap, Failure, Read, Replica, Request};
+use quorra_core::replica::{Bootstrap, Failure, Message, Read, Replica, Request};
 use quorra_core::store::State;
 use quorra_core::store::command::Body;
 use quorra_core::store::membership::{Change, Member};
@@ -109,6 +109,29 @@ fn a_member_whose_first_command_arrives_in_a_snapshot_knows_its_history() {
     cluster.start(id);
     cluster.wait(|cluster| replica(cluster, id).has_joined());
     assert_eq!(replica(&cluster, id).standing().stage, replica(&cluster, leader).standing().stage);
+}
+
+/// Otherwise it would expire new v2 keys early, if it became the leader before the next report.
+#[test]
+fn a_member_that_has_just_joined_follows_a_correction_of_the_cluster_time() {
+    let (mut cluster, id) = cluster_with_joining_member();
+    let leader = cluster.leader().expect("it was started");
+    cluster.start(id);
+    pass(&mut cluster, Duration::from_secs(2));
+    // No report reaches it once it knows the members.
+    cluster.holds = Box::new(move |_, to, it| to == id && matches!(it, Message::Report(_)));
+    cluster.loses_snapshots = false;
+    cluster.wait(|it| replica(it, id).member().is_some());
+
+    // No TTL is pending, so the leader follows its wall clock at once.
+    let error = Duration::from_secs(3_600);
+    cluster.now.wall = cluster.now.wall - error;
+    cluster.turn();
+    cluster.call(leader, put("a", b"1"));
+    assert_eq!(replica(&cluster, leader).time(cluster.now), cluster.now.wall);
+    let ahead = Now { wall: cluster.now.wall + error, ..cluster.now };
+    let message_delay = Duration::from_millis(10);
+    assert_eq!(replica(&cluster, id).time(ahead), cluster.now.wall - message_delay);
 }
 
 #[test]

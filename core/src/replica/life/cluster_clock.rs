@@ -14,9 +14,14 @@
 //!   have missed a correction, so its time is used only if it is earlier than the wall clock. If no peer
 //!   knows the time, because all have restarted, the leader uses its wall clock. The time never resumes from
 //!   before the newest timestamp.
-//! - Each leader change puts the time behind the wall clock by the delay of a message. Catching up at a
-//!   restart would shorten the pending TTLs, so each member stores its *lag* in the `mark` file, and resumes
-//!   that far behind its wall clock. That file is updated within a second after a write.
+//! - An entry or a snapshot may carry a correction. If it arrives while a member is still learning the time, it
+//!   takes precedence over a report from a peer whose log ended before it, whichever arrives first. If its
+//!   timestamp is old, the time lags until the leader's next report.
+//! - Each leader change puts the time behind the wall clock: by the delay of a message, or by the age of the
+//!   last entry if the new leader has only just received it. Catching up at a restart would shorten the
+//!   pending TTLs, so each member stores its *lag* in the `mark` file, and resumes that far behind its wall
+//!   clock. A forward jump of its own wall clock since its start is not stored. If all members restart after
+//!   such a jump, the time follows it, which shortens the pending TTLs as it does in etcd.
 //!
 //! A wall clock that is behind, frozen or running backwards never stops nodes from expiring. It delays them
 //! only if its member becomes the leader before it has learned the time. Replicas stay identical, because only
@@ -32,9 +37,6 @@ use crate::time::{Duration, Instant, Now, WallTime};
 
 /// The cluster time is slewed towards the wall clock by at most the elapsed time divided by this.
 const DRIFT: u32 = 1_000;
-/// A larger lag comes from a clock correction, and prevents a restore to a point in time. A restart of all
-/// members completes such a correction, which then shortens the pending TTLs as it does in etcd.
-const LAG_MAX: Duration = CLOCK_TOLERANCE;
 
 /// What a member knows of the cluster's time. See the module.
 ///
@@ -46,6 +48,8 @@ pub(crate) struct ClusterClock {
     at: Instant,
     /// The newest log entry whose timestamp this clock has seen.
     newest: Position,
+    /// What `newest` was when this member started. The timestamps up to there may be of any age.
+    newest_at_start: Position,
     /// `time` was tracked continuously, by this member or by the peer that reported it.
     is_known: bool,
     /// The time reported by a peer whose log was behind, and when the report arrived.
@@ -54,19 +58,33 @@ pub(crate) struct ClusterClock {
     rumour_from: Position,
     /// The last [`Self::lag`] that this member stored before its restart.
     pub(crate) stored_lag: Duration,
+    /// Both clocks when the cluster time was last unknown, or close to the wall clock. Jumps of the wall clock
+    /// are measured from there.
+    before_lag: Option<Now>,
 }
 
 impl ClusterClock {
-    /// The clock of a member that starts now, from a state whose last timestamp is `time`.
-    pub(crate) fn new(now: Instant, time: WallTime) -> Self {
-        let (newest, rumour_from, stored_lag) = Default::default();
-        Self { time, at: now, newest, is_known: false, rumour: None, rumour_from, stored_lag }
+    /// The clock of a member that starts now, from a state whose last timestamp is `time`, and the log `tail`
+    /// that follows it.
+    pub(crate) fn new(now: Instant, time: WallTime, tail: &[Entry]) -> Self {
+        let (newest, time) = newest_stamp(tail).unwrap_or_else(|| (Position::default(), time));
+        Self {
+            time,
+            at: now,
+            newest,
+            newest_at_start: newest,
+            is_known: false,
+            rumour: None,
+            rumour_from: Position::default(),
+            stored_lag: Duration::ZERO,
+            before_lag: None,
+        }
     }
 
     /// This member's best estimate of the cluster time.
     pub(crate) fn read(&self, now: Now) -> WallTime {
         let counted = self.counted(now.monotonic);
-        if self.is_known {
+        if self.is_known || (self.rumour.is_some() && self.has_received_after(self.rumour_from)) {
             return counted;
         }
         let rumour = self.rumour.map(|(time, at)| time + now.monotonic.since(at));
@@ -75,17 +93,34 @@ impl ClusterClock {
 
     /// How far behind the wall clock the time must resume after a restart. `has_ttl` is true if a TTL is
     /// pending.
-    pub(crate) fn lag(&self, now: Now, has_ttl: bool) -> Duration {
-        if !self.is_known {
-            return self.stored_lag;
+    pub(crate) fn lag(&mut self, now: Now, has_ttl: bool) -> Duration {
+        let behind_wall = |time: WallTime| {
+            let nanoseconds = now.wall.0.saturating_sub(time.0);
+            Duration::from_nanos(u64::try_from(nanoseconds).unwrap_or_default())
+        };
+        let time = self.counted(now.monotonic);
+        let lag = behind_wall(time);
+        let is_behind_or_ahead = lag > CLOCK_TOLERANCE || time > now.wall + CLOCK_TOLERANCE;
+        if !self.is_known || !is_behind_or_ahead {
+            self.before_lag = Some(now);
         }
-        let lag = now.wall.0.saturating_sub(self.counted(now.monotonic).0);
-        let lag = u64::try_from(lag).ok().filter(|_| has_ttl).map(Duration::from_nanos);
-        lag.filter(|it| *it <= LAG_MAX).unwrap_or_default()
+        let before = *self.before_lag.get_or_insert(now);
+        let jump = behind_wall(before.wall + now.monotonic.since(before.monotonic));
+        match () {
+            () if !self.is_known => self.stored_lag,
+            () if !has_ttl => Duration::ZERO,
+            () if jump > CLOCK_TOLERANCE => lag.saturating_sub(jump),
+            () => lag,
+        }
     }
 
     fn counted(&self, now: Instant) -> WallTime {
         self.time + now.since(self.at)
+    }
+
+    /// Whether a leader has sent a timestamp from after this position since this member started.
+    fn has_received_after(&self, position: Position) -> bool {
+        self.newest > position.max(self.newest_at_start)
     }
 
     /// The time to report to peers. None if this member has not learned it since it started.
@@ -96,13 +131,10 @@ impl ClusterClock {
     /// Takes the newest timestamp of these entries from the leader of `term`. Entries of earlier terms may
     /// arrive much later, so they never move a known time back.
     pub(crate) fn on_entries(&mut self, now: Instant, entries: &[Entry], term: Term) {
-        for entry in entries.iter().rev() {
-            if let Some(stamp) = command::stamp_of(&entry.payload) {
-                let place = Position { term: entry.term, index: entry.index };
-                let is_late = self.is_known && entry.term < term;
-                let least = if is_late { self.counted(now) } else { stamp };
-                return self.on_stamp(now, place, stamp.max(least));
-            }
+        if let Some((position, stamp)) = newest_stamp(entries) {
+            let is_late = self.is_known && position.term < term;
+            let least = if is_late { self.counted(now) } else { stamp };
+            self.on_stamp(now, position, stamp.max(least));
         }
     }
 
@@ -116,7 +148,7 @@ impl ClusterClock {
 
     /// Takes the time that a peer reports. Only the leader overrides a known time. The caller ensures that
     /// the sender's log is not behind this member's.
-    pub(crate) fn on_told(&mut self, now: Instant, time: WallTime, by_leader: bool) {
+    fn on_told(&mut self, now: Instant, time: WallTime, by_leader: bool) {
         if by_leader || !self.is_known {
             (self.time, self.at, self.is_known) = (time, now, true);
         }
@@ -125,8 +157,27 @@ impl ClusterClock {
     /// Takes the time that the leader has reported when its log ended at `last`. Reports and entries use
     /// different connections and can overtake each other, so the newer of the two counts.
     pub(crate) fn on_leader_report(&mut self, now: Instant, time: WallTime, last: Position) {
+        // If a newer entry has given the time, this report only confirms that the entry is recent.
+        self.is_known |= self.has_received_after(last);
         self.on_stamp(now, last, time);
         self.on_told(now, time, last >= self.newest);
+    }
+
+    /// Takes the time from a peer other than the leader. Its log ends at `last`, and this member's at `own`.
+    pub(crate) fn on_peer_report(
+        &mut self,
+        now: Instant,
+        time: WallTime,
+        last: Position,
+        own: Position,
+    ) {
+        // A peer whose log is behind may have missed a correction. Entries that Raft has rejected for a gap
+        // count too, because their timestamps are not taken a second time.
+        if last < own || self.has_received_after(last) {
+            self.on_rumour(now, time, last);
+        } else {
+            self.on_told(now, time, false);
+        }
     }
 
     /// Takes the time from a peer whose log, which ends at `last`, is behind this member's or cannot be compared
@@ -161,6 +212,14 @@ impl ClusterClock {
     }
 }
 
+/// The position and the timestamp of the last entry that has one.
+fn newest_stamp(entries: &[Entry]) -> Option<(Position, WallTime)> {
+    entries.iter().rev().find_map(|entry| {
+        let position = Position { term: entry.term, index: entry.index };
+        Some((position, command::stamp_of(&entry.payload)?))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -184,8 +243,15 @@ mod tests {
         Position { term: Term(1), index: Index(index) }
     }
 
+    fn written(term: u64, index: u64, stamp: WallTime) -> [Entry; 1] {
+        let identity = Identity::default();
+        let body = Body::LeaseRevoke { lease: LeaseId(1), expired: None };
+        let payload = Command { identity, stamp, user: Bytes::new(), body }.encode();
+        [Entry::new(Term(term), Index(index), EntryKind::Command, payload)]
+    }
+
     fn leading() -> ClusterClock {
-        let mut clock = ClusterClock::new(Instant(0), WallTime(0));
+        let mut clock = ClusterClock::new(Instant(0), WallTime(0), &[]);
         assert!(!clock.lead(at(0, 0)), "nobody told it the time");
         clock
     }
@@ -224,7 +290,7 @@ mod tests {
     #[test]
     fn a_new_leader_goes_on_from_what_was_counted() {
         let wrong = 10 * YEAR;
-        let mut follower = ClusterClock::new(Instant(0), WallTime(0));
+        let mut follower = ClusterClock::new(Instant(0), WallTime(0), &[]);
         follower.on_told(at(5, 0).monotonic, at(5, 0).wall, true);
         follower.on_stamp(at(7, 0).monotonic, entry(2), at(7, 0).wall);
         follower.on_stamp(at(9, 0).monotonic, entry(2), at(7, 0).wall);
@@ -236,17 +302,10 @@ mod tests {
 
     /// An entry of an earlier term must not set a follower's cluster time back.
     ///
-    /// If that follower became the leader, its time would lag. After a restart of all members the wall clock
-    /// would correct the lag, and TTLs would expire early.
+    /// If that follower became the leader, its time would lag, and pending TTLs would grow.
     #[test]
     fn what_an_earlier_leader_wrote_does_not_set_back_what_this_one_told() {
-        let written = |term, index, stamp| {
-            let identity = Identity::default();
-            let body = Body::LeaseRevoke { lease: LeaseId(1), expired: None };
-            let payload = Command { identity, stamp, user: Bytes::new(), body }.encode();
-            [Entry::new(Term(term), Index(index), EntryKind::Command, payload)]
-        };
-        let mut follower = ClusterClock::new(Instant(0), WallTime(0));
+        let mut follower = ClusterClock::new(Instant(0), WallTime(0), &[]);
         follower.on_told(at(5, 0).monotonic, at(5, 0).wall, true);
         follower.on_entries(at(5, 0).monotonic, &written(1, 1, at(3, 0).wall), Term(2));
         assert_eq!(follower.known(at(6, 0).monotonic), Some(at(6, 0).wall));
@@ -257,7 +316,7 @@ mod tests {
     /// Otherwise the follower would undo a correction of the time, and as the next leader keep TTLs for years.
     #[test]
     fn a_report_that_entries_have_overtaken_does_not_change_the_time() {
-        let mut follower = ClusterClock::new(Instant(0), WallTime(0));
+        let mut follower = ClusterClock::new(Instant(0), WallTime(0), &[]);
         follower.on_leader_report(at(1, 0).monotonic, at(1, -YEAR).wall, entry(1));
         follower.on_stamp(at(3, 0).monotonic, entry(2), at(3, 0).wall);
         follower.on_leader_report(at(4, 0).monotonic, at(2, -YEAR).wall, entry(1));
@@ -266,10 +325,72 @@ mod tests {
         assert_eq!(follower.known(at(7, 0).monotonic), Some(at(7, YEAR).wall), "a later one does");
     }
 
+    /// Otherwise a member that leads soon after it has started would undo a correction of the time, and expire
+    /// the keys that were written since.
+    #[test]
+    fn an_entry_corrects_an_earlier_report_on_a_member_that_has_just_started() {
+        type Report = fn(&mut ClusterClock, Instant, WallTime, Position);
+        let reports: [(&str, Report); 3] = [
+            ("unknown sender", ClusterClock::on_rumour),
+            ("leader", ClusterClock::on_leader_report),
+            ("follower", |clock, now, time, last| clock.on_peer_report(now, time, last, last)),
+        ];
+        for (sender, report) in reports {
+            for (off, report_is_first) in
+                [(YEAR, true), (YEAR, false), (-YEAR, true), (-YEAR, false)]
+            {
+                let mut clock = ClusterClock::new(Instant(0), WallTime(0), &[]);
+                if report_is_first {
+                    report(&mut clock, at(1, 0).monotonic, at(1, off).wall, entry(1));
+                }
+                clock.on_entries(at(2, 0).monotonic, &written(1, 2, at(2, 0).wall), Term(1));
+                if !report_is_first {
+                    report(&mut clock, at(3, 0).monotonic, at(1, off).wall, entry(1));
+                }
+                assert!(clock.lead(at(4, off)));
+                assert_eq!(
+                    clock.time,
+                    at(4, 0).wall,
+                    "{sender}, off by {off}, first: {report_is_first}"
+                );
+            }
+        }
+    }
+
+    /// Otherwise pending TTLs would grow by the age of that entry.
+    #[test]
+    fn a_report_overrides_recovered_entries_and_entries_that_its_sender_has() {
+        let old = written(1, 2, at(100, 0).wall);
+        let mut restarted = ClusterClock::new(at(300, 0).monotonic, WallTime(0), &old);
+        restarted.on_rumour(at(300, 0).monotonic, at(300, 0).wall, entry(1));
+        assert_eq!(restarted.read(at(301, YEAR)), at(301, 0).wall);
+        restarted.on_leader_report(at(302, 0).monotonic, at(302, 0).wall, entry(1));
+        assert_eq!(restarted.known(at(303, 0).monotonic), Some(at(303, 0).wall));
+
+        let mut joining = ClusterClock::new(at(300, 0).monotonic, WallTime(0), &[]);
+        joining.on_rumour(at(300, 0).monotonic, at(300, 0).wall, entry(2));
+        joining.on_entries(at(301, 0).monotonic, &old, Term(1));
+        assert_eq!(joining.read(at(302, YEAR)), at(302, 0).wall);
+    }
+
+    #[test]
+    fn the_stored_lag_omits_only_a_jump_of_the_own_wall_clock() {
+        let mut clock = ClusterClock::new(Instant(0), WallTime(0), &[]);
+        assert_eq!(clock.lag(at(1, -YEAR), true), Duration::ZERO);
+        clock.on_leader_report(at(2, 0).monotonic, at(2, 0).wall, entry(1));
+        assert_eq!(clock.lag(at(2, 0), true), Duration::ZERO, "that jump has left no lag");
+        clock.on_entries(at(12, 0).monotonic, &written(1, 2, at(3, 0).wall), Term(1));
+        assert_eq!(clock.lag(at(12, 0), true), Duration::from_secs(9));
+        assert_eq!(clock.lag(at(13, YEAR), true), Duration::from_secs(9));
+        assert_eq!(clock.lag(at(14, -YEAR), true), Duration::ZERO);
+        assert_eq!(clock.lag(at(15, 0), true), Duration::from_secs(9), "the jumps cancel out");
+        assert_eq!(clock.lag(at(16, 0), false), Duration::ZERO);
+    }
+
     #[test]
     fn after_a_restart_others_tell_the_time_and_at_last_the_wall_clock() {
         let stamp = at(100, 0).wall;
-        let started = || ClusterClock::new(Instant(0), stamp);
+        let started = || ClusterClock::new(Instant(0), stamp, &[]);
         let mut told = started();
         told.on_told(at(1, 0).monotonic, at(300, 0).wall, false);
         told.on_told(at(1, 0).monotonic, at(999, 0).wall, false);
@@ -285,7 +406,7 @@ mod tests {
 
     #[test]
     fn of_two_lagging_members_the_one_with_the_newer_log_gives_the_time() {
-        let mut clock = ClusterClock::new(at(300, 0).monotonic, at(100, 0).wall);
+        let mut clock = ClusterClock::new(at(300, 0).monotonic, at(100, 0).wall, &[]);
         clock.on_rumour(at(300, 0).monotonic, at(300, 0).wall, entry(2));
         clock.on_rumour(at(301, 0).monotonic, at(301, SECOND).wall, entry(1));
         assert_eq!(clock.read(at(302, YEAR)), at(302, 0).wall);
@@ -302,7 +423,7 @@ mod tests {
             (at(300, YEAR).wall, 0, at(301, 0).wall),
             (at(50, 0).wall, 0, at(101, 0).wall),
         ] {
-            let mut clock = ClusterClock::new(at(300, 0).monotonic, at(100, 0).wall);
+            let mut clock = ClusterClock::new(at(300, 0).monotonic, at(100, 0).wall, &[]);
             clock.on_rumour(at(300, 0).monotonic, counted, entry(1));
             assert!(clock.lead(at(301, wall)), "somebody told it the time");
             assert_eq!(clock.time, expected);

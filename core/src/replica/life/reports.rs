@@ -222,12 +222,9 @@ impl Replica {
         self.reports.heard.retain(|member, _| members.contains_key(member));
         self.remember_durable(from, report.last());
         let (now, is_leader) = (self.now.monotonic, self.raft.leader() == Some(from));
-        let is_behind = !is_leader && report.last() < self.raft.last();
         match report.time.filter(|_| self.raft.role() != RoleName::Leader) {
-            // A peer whose log is behind may have missed a correction of the cluster time.
-            Some(time) if is_behind => self.clock.on_rumour(now, time, report.last()),
             Some(time) if is_leader => self.clock.on_leader_report(now, time, report.last()),
-            Some(time) => self.clock.on_told(now, time, false),
+            Some(time) => self.clock.on_peer_report(now, time, report.last(), self.raft.last()),
             None => {}
         }
         let (hashes, is_fenced) = (report.hashes, report.wants_behind.is_some());

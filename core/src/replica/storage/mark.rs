@@ -34,6 +34,7 @@ use crc32c::crc32c;
 
 use super::bulk_lane::{BulkLane, Purpose};
 use super::precautions::Precautions;
+use crate::backup::note::CLOCK_TOLERANCE;
 use crate::codec::{DecodeError, Reader, Write};
 use crate::disk::{DiskOp, DiskRead, File};
 use crate::format::MARK_MAGIC as MAGIC;
@@ -325,7 +326,7 @@ pub(crate) struct Notes {
     durable_only_copy: Option<Index>,
     set_aside: Option<SavedState>,
     precautions: Precautions,
-    /// It changes all the time, so a change alone makes no note due.
+    /// It changes all the time, so only a large change makes a note due.
     pub(super) clock_lag: Duration,
     is_there: bool,
     is_under_way: bool,
@@ -359,7 +360,8 @@ impl Notes {
             || self.newest.only_copy != self.only_copy
             || self.newest.set_aside != self.set_aside
             || self.newest.precautions != self.precautions
-            || self.newest.tenure != self.tenure;
+            || self.newest.tenure != self.tenure
+            || self.newest.clock_lag.abs_diff(self.clock_lag) > CLOCK_TOLERANCE;
         !self.is_under_way && mark.record > 0 && has_news
     }
 
@@ -433,7 +435,9 @@ impl Notes {
         bulk: &mut BulkLane,
         effects: &mut Effects,
     ) {
-        if (now >= self.next_at || self.is_awaited) && self.is_due(mark) {
+        // Until a larger lag is stored, a restart of all members would shorten TTLs.
+        let has_lag_grown = self.clock_lag.saturating_sub(self.newest.clock_lag) > CLOCK_TOLERANCE;
+        if (now >= self.next_at || self.is_awaited || has_lag_grown) && self.is_due(mark) {
             self.next_at = now + INTERVAL;
             self.write(mark, bulk, effects);
         }
