@@ -72,6 +72,9 @@ pub(super) struct Checker {
     pub(super) views: BTreeMap<Deployment, View>,
     /// The original source was stopped for good.
     pub(super) is_source_gone: bool,
+    /// The revision whose deletions the source omits from watches. Only scenarios set it, and they compare
+    /// the copy's keys themselves.
+    pub(super) omitted_deletions: Option<i64>,
     /// The puts that the original source has acknowledged, by revision.
     pub(super) written: BTreeMap<i64, Bytes>,
     /// When the original source reached each revision, and its keys then.
@@ -175,7 +178,7 @@ impl Checker {
     fn check_partial_copy(&self, cluster: Deployment, replica: &Replica) -> Verdict {
         let View { revision, keys, copied, kept, .. } = &self.views[&cluster];
         let has_all_keys = self.history.get(revision).is_none_or(|(_, wanted)| keys == wanted);
-        if revision >= copied && has_all_keys {
+        if revision >= copied && (has_all_keys || self.omitted_deletions.is_some()) {
             return Ok(());
         }
         Rule::KeptCopy.require(kept.last().unwrap_or(&0) >= copied, || {
@@ -197,7 +200,7 @@ impl Checker {
             format!("cluster {cluster} has lost the user root")
         })?;
         let Some((_, wanted)) = self.history.get(revision) else { return Ok(()) };
-        Rule::KeptCopy.require(keys == wanted, || {
+        Rule::KeptCopy.require_unless(self.omitted_deletions.is_some(), keys == wanted, || {
             format!("at revision {revision}, cluster {cluster} has {keys:?}, and its source had {wanted:?}")
         })
     }

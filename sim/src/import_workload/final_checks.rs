@@ -193,7 +193,7 @@ impl ImportWorld {
     ///
     /// Then the replacement is compacted. With `passes_log`, its Raft index is instead raised above the old
     /// source's, so that the import can tell the two clusters apart only by their keys.
-    async fn outgrow_copy(&mut self, passes_log: bool) -> Verdict {
+    pub(super) async fn outgrow_copy(&mut self, passes_log: bool) -> Verdict {
         self.separate(if passes_log { PATIENCE / 2 } else { BOUND });
         let (wanted, entries) = (self.checker.source().revision, self.checker.source().applied);
         self.repeat("a write to the new cluster", async move |dialer| {

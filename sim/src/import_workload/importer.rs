@@ -16,7 +16,7 @@ use quorra_core::time::Instant;
 use quorra_net::grpc::Code;
 use quorra_net::procedures::import::{self, CallError, Connection, Environment, Events, Member};
 use quorra_net::proto::{
-    AlarmResponse, WatchCreateRequest, WatchRequest, WatchRequestKind, WatchResponse,
+    AlarmResponse, EventType, WatchCreateRequest, WatchRequest, WatchRequestKind, WatchResponse,
 };
 
 use super::SOURCE;
@@ -36,6 +36,8 @@ pub(super) struct Flags {
     pub(super) has_password: bool,
     /// Like etcd 3.4, the source has no `AuthStatus`, and no header in its responses to `Alarm`.
     pub(super) is_source_old: bool,
+    /// The revision whose deletions the source omits from watches, as etcd 3.4 can after a compaction.
+    pub(super) omitted_deletions: Option<i64>,
 }
 
 /// Starts the driver, and returns the queue for its jobs.
@@ -91,7 +93,8 @@ impl Environment for Client {
     async fn connect(&self, index: usize) -> Result<SourceMember, CallError> {
         let mut channel = self.dialer.open(SOURCE + index);
         channel.has_password = self.flags.has_password;
-        Ok(SourceMember { channel, at: SOURCE + index, is_old: self.flags.is_source_old })
+        let Flags { is_source_old: is_old, omitted_deletions, .. } = self.flags;
+        Ok(SourceMember { channel, at: SOURCE + index, is_old, omitted_deletions })
     }
 
     fn keep_copy(&self, checkpoint: disk::File, revision: i64) -> Result<String, String> {
@@ -112,6 +115,7 @@ struct SourceMember {
     channel: Channel,
     at: usize,
     is_old: bool,
+    omitted_deletions: Option<i64>,
 }
 
 fn without_checksum(file: Bytes) -> Bytes {
@@ -149,7 +153,7 @@ impl Connection for SourceMember {
     async fn watch(&self, request: WatchCreateRequest) -> Result<Watch, CallError> {
         let request = WatchRequest { request: Some(WatchRequestKind::Create(request)) };
         let stream = self.channel.stream("etcdserverpb.Watch/Watch", &request.encode_to_vec());
-        Ok(Watch { stream, last_fragment: None })
+        Ok(Watch { stream, last_fragment: None, omitted_deletions: self.omitted_deletions })
     }
 
     async fn snapshot(&self) -> Result<Bytes, CallError> {
@@ -174,6 +178,7 @@ impl Connection for SourceMember {
 struct Watch {
     stream: Stream,
     last_fragment: Option<WatchResponse>,
+    omitted_deletions: Option<i64>,
 }
 
 impl Events for Watch {
@@ -186,6 +191,10 @@ impl Events for Watch {
         }
         let message = self.stream.pop().await.map_err(|error| error.text)?;
         let mut response: WatchResponse = decode(message.ok_or("the source has closed it")?);
+        response.events.retain(|event| {
+            let revision = event.kv.as_ref().map(|kv| kv.mod_revision);
+            event.kind != EventType::DELETE || revision != self.omitted_deletions
+        });
         if response.events.len() > 1 {
             let events = response.events.split_off(1);
             self.last_fragment = Some(WatchResponse { events, ..response.clone() });

@@ -62,11 +62,12 @@ impl ImportWorld {
         &self.checker.views[&self.deployment(COPY).expect("it is deployed")]
     }
 
-    fn flags(&self) -> Flags {
+    pub(super) fn flags(&self) -> Flags {
         Flags {
             endpoints: self.source.len(),
             has_password: true,
             is_source_old: self.is_source_old,
+            omitted_deletions: self.checker.omitted_deletions,
         }
     }
 
@@ -76,7 +77,7 @@ impl ImportWorld {
         Ok(())
     }
 
-    fn deploy_import(&mut self, places: Range<usize>, flags: Flags) -> Verdict {
+    pub(super) fn deploy_import(&mut self, places: Range<usize>, flags: Flags) -> Verdict {
         self.remove_import(places.clone());
         let id = if self.shares_cluster_id { SOURCE_ID } else { COPY_ID };
         let deployment = self.deploy(places, id, Some(flags), None)?;

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use madsim::runtime::Runtime;
-use quorra_net::proto::*;
+use quorra_core::store::live_import::Phase;
+use quorra_net::proto::{RequestOpKind as Op, *};
 
 use super::clients::{LOCK, TTL_MAX};
-use super::operator::command;
+use super::operator::{Act, PATIENCE, SOURCE_ID, command};
 use super::rpc::Dialer;
 use super::{COPY, ImportWorld, MILLISECOND, SECOND, SOURCE};
 use crate::case::Case;
@@ -56,4 +57,105 @@ fn end_watch_does_not_free_a_lock_that_is_renewed_at_the_source() {
         assert_eq!(response, None, "end-watch must be refused");
         Ok(())
     });
+}
+
+/// Writes one revision at the source, which puts and deletes these keys.
+async fn write(
+    world: &mut ImportWorld,
+    puts: &'static [&str],
+    deletions: &'static [&str],
+) -> Verdict {
+    let task = async move |dialer: Dialer| {
+        let puts =
+            puts.iter().map(|key| Op::Put(PutRequest { key: (*key).into(), ..Default::default() }));
+        let deletions = deletions.iter().map(|key| {
+            Op::DeleteRange(DeleteRangeRequest { key: (*key).into(), ..Default::default() })
+        });
+        let success = puts.chain(deletions).map(|it| RequestOp { request: Some(it) }).collect();
+        dialer.open(SOURCE).ask::<()>("KV/Txn", TxnRequest { success, ..Default::default() }).await
+    };
+    world.repeat("a write", task).await
+}
+
+/// Starts an import, and then deletes the key `stale` in a revision with these puts. The source's watch omits
+/// that deletion, and the source is compacted at its revision.
+async fn omit_a_deletion(world: &mut ImportWorld, puts: &'static [&str]) -> Verdict {
+    write(world, &["stale", "other"], &[]).await?;
+    let revision = world.checker.source().revision + 1;
+    world.checker.omitted_deletions = Some(revision);
+    world.deploy_import(world.copy.clone(), world.flags())?;
+    world.await_phase(Phase::Following).await?;
+    // Let the first comparison pass. The next one is ten minutes later.
+    world.wait(5 * SECOND).await?;
+    write(world, puts, &["stale"]).await?;
+    world.wait(SECOND).await?;
+    compact_at(world, revision).await?;
+    assert!(world.copy_view().keys.iter().any(|pair| pair.key == "stale"));
+    Ok(())
+}
+
+async fn compact_at(world: &mut ImportWorld, revision: i64) -> Verdict {
+    let request = move || CompactionRequest { revision, physical: true };
+    world
+        .repeat("a compaction", async move |it| it.open(SOURCE).ask("KV/Compact", request()).await)
+        .await
+}
+
+#[test]
+fn an_import_that_has_missed_a_deletion_loads_a_new_snapshot() {
+    for trigger in ["comparison", "silence", "restart", "put", "put and compaction"] {
+        run(async |world| {
+            omit_a_deletion(world, if trigger == "silence" { &[] } else { &["new"] }).await?;
+            match trigger {
+                "comparison" | "silence" => {}
+                "restart" => world.act(Act::RestartCopy)?,
+                // The copy applies the first put of this revision, and rejects the second.
+                _ => write(world, &["first", "stale", "new"], &["other"]).await?,
+            }
+            if trigger == "put and compaction" {
+                world
+                    .wait_until(PATIENCE, |it| it.copy_view().phase == Some(Phase::Loading))
+                    .await?;
+                world.act(Act::Compact)?;
+            }
+            assert_eq!(world.finish().await?, Phase::Finished, "{trigger}");
+            assert_eq!(world.copy_view().keys, world.checker.source().keys, "{trigger}");
+            Ok(())
+        });
+    }
+}
+
+/// The restored source has the copy's old keys, and has passed its revision and Raft index.
+#[test]
+fn a_restored_source_is_not_taken_for_missed_changes() {
+    for loss in ["put", "deletion", "temporary key"] {
+        run(async |world| {
+            write(world, &["doomed", "new"], &[]).await?;
+            let backup =
+                world.repeat("a backup", async |it| it.open(SOURCE).snapshot().await.ok()).await?;
+            world.deploy_import(world.copy.clone(), world.flags())?;
+            world.await_phase(Phase::Following).await?;
+            match loss {
+                "put" => write(world, &["lost"], &[]).await?,
+                "deletion" => write(world, &[], &["doomed"]).await?,
+                // Only the restored source's own writes to `new` then show that it has another history.
+                _ => {
+                    write(world, &["temporary"], &[]).await?;
+                    write(world, &[], &["temporary"]).await?;
+                }
+            }
+            world.wait(SECOND).await?;
+            let keys = world.copy_view().keys.clone();
+            world.checker.is_source_gone = true;
+            world.remove(world.source.clone());
+            world.deploy_source(SOURCE_ID, Some(&backup))?;
+            world.outgrow_copy(true).await?;
+            world.wait(PATIENCE).await?;
+            let status = world.perform(async |it| command(&it, COPY, "status").await).await?;
+            let problem = status.expect("the copy responds").problem;
+            assert!(problem.contains("has other keys than the copy"), "{problem}");
+            assert_eq!(world.copy_view().keys, keys);
+            Ok(())
+        });
+    }
 }

@@ -54,7 +54,15 @@ impl Witness {
         }
     }
 
-    fn exists(&self) -> bool {
+    /// The revision of the key's last change. Zero if it does not exist.
+    #[must_use]
+    pub fn mod_revision(&self) -> i64 {
+        self.mod_revision
+    }
+
+    /// Whether the store had the key.
+    #[must_use]
+    pub fn exists(&self) -> bool {
         self.create_revision > 0
     }
 }

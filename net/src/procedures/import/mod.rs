@@ -12,6 +12,7 @@
 //! | --- | --- |
 //! | `session` | loads, follows and finishes |
 //! | `comparison` | compares the copy with the source |
+//! | `lineage` | detects a source that was wiped or restored |
 //! | `endpoints` | compares `--import-from` with the members' client URLs |
 //! | `notes` | what later leaders need to know about the source |
 //! | `old_copy` | keeps the copy that a new snapshot replaces |
@@ -37,6 +38,7 @@ mod changes;
 mod comparison;
 mod concurrency;
 mod endpoints;
+mod lineage;
 mod link;
 mod notes;
 mod old_copy;

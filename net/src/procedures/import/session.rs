@@ -24,6 +24,7 @@ use super::changes::Changes;
 use super::comparison::{Comparisons, Fingerprint};
 use super::concurrency::{both, race};
 use super::endpoints::Endpoints;
+use super::lineage::Sample;
 use super::link::Link;
 use super::notes::SourceNotes;
 use super::old_copy;
@@ -139,7 +140,7 @@ struct Session<'a, 'l, E: Environment, M> {
     /// Whether this connection's source was compared with the copy at the copy's exact revision, or has
     /// supplied the copy.
     is_proven: bool,
-    /// A comparison has found that the source has other keys than the copy.
+    /// The copy is known to differ from the source, and has to be loaded again.
     differs: bool,
 }
 
@@ -180,7 +181,8 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         }
     }
 
-    /// Fails unless the source continues the history of the copy.
+    /// Fails unless the source continues the history of the copy. Sets `differs` if it does, but the copy has
+    /// missed some of its changes.
     async fn check_history(&mut self) -> Result<(), Stop> {
         if Bug::UncheckedSource.is_planted() {
             return Ok(());
@@ -196,7 +198,15 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         }
         let is_replaced = seen.is_replaced
             || seen.rules_out(revision, self.source.read_status().await?.raft_index);
-        let (lineage, is_exact) = self.source.lineage(copied, &sample).await?;
+        let compared = Sample { revision: copied, keys: &sample };
+        let (mut lineage, mut is_exact) = compared.compare(self.source).await?;
+        // A copy that rejects a change returns to the phase `Loading`, possibly in the middle of a revision.
+        let may_be_partial = self.link.phase() == Phase::Loading && copied > 1;
+        if lineage == Lineage::Different
+            && compared.has_only_missed_changes(self.source, may_be_partial).await?
+        {
+            (lineage, is_exact, self.differs) = (Lineage::Same, false, true);
+        }
         self.is_proven |= is_exact || sample.is_empty();
         // A source that was restored from an older backup has the old keys too. Only a comparison at the
         // copy's exact revision shows that it lacks nothing.
@@ -228,8 +238,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         // The old copy may be discarded only if the source has all of its writes. That cannot be assumed in
         // the phase `Loading`: a complete copy returns to that phase only if its hash differed from the
         // source's.
-        let differs = std::mem::take(&mut self.differs);
-        let is_continued = self.is_proven && !differs && self.link.phase() == Phase::Following;
+        let is_continued = self.is_proven && !self.differs && self.link.phase() == Phase::Following;
         let kept = old_copy::keep(self.env, self.link, is_continued).await?;
         let header = source.header().await?;
         self.env.log(false, &format!("the import loads a snapshot of {}", connection.endpoint()));
@@ -265,7 +274,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
             return Err(Stop::Interrupted);
         }
         self.link.step(Step::Reset { origin, revision: feed.base_revision }).await?;
-        self.is_proven = true;
+        (self.is_proven, self.differs) = (true, false);
         self.link.step(users.step()).await?;
         self.access.loaded(users);
         self.link.step(self.all_leases()).await?;
@@ -356,9 +365,13 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         changes.source_revision = changes.source_revision.max(revision);
         while self.link.report().revision < revision {
             if !self.copy(changes, 2 * TIMEOUT).await? {
-                return Err(Stop::Failed(format!(
-                    "the source's watch does not deliver revision {revision}"
-                )));
+                let reason = format!("the source's watch does not deliver revision {revision}");
+                // A watch can omit a compacted revision that has only deletions: see module `lineage`.
+                let compacted = self.source.compaction_after(self.link.report().revision).await?;
+                return Err(match compacted {
+                    Some(_) => Stop::Outdated(reason),
+                    None => Stop::Failed(reason),
+                });
             }
         }
         Ok(())
@@ -437,6 +450,9 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
 
     /// Keeps copying the source's changes until the operator asks to finish.
     async fn follow(&mut self, changes: &mut Changes<'_, E>) -> Result<(), Stop> {
+        if self.differs {
+            return Err(Stop::Outdated("the source's watch has omitted changes".into()));
+        }
         let (mut check_due, mut leases_due) = (self.env.now(), self.env.now());
         let (mut checked_revision, mut is_fenced) = (self.link.report().revision, false);
         let mut comparisons = Comparisons::new(self.source);

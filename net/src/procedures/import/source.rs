@@ -8,7 +8,7 @@ use prost::Message;
 use quorra_core::limits::IMPORT_LISTED_MAX;
 use quorra_core::replica::ImportReport;
 use quorra_core::store::import::StoredPermission;
-use quorra_core::store::live_import::{Fences, Lineage, Listing, Witness};
+use quorra_core::store::live_import::{Fences, Listing, Witness};
 use quorra_core::store::v3::auth::Access;
 use quorra_core::store::v3::{LeaseId, Pair};
 use quorra_core::time::Duration;
@@ -223,35 +223,22 @@ impl<'a, E: Environment> Source<'a, E> {
         }
     }
 
-    /// Checks whether the source still continues the imported data, using `sample`: some keys as they were at
-    /// `revision`.
-    ///
-    /// The flag is false if the source has compacted that revision, so that its current keys were compared.
-    pub(super) async fn lineage(
+    /// Describes a key as it was at `revision`. None if that revision is compacted.
+    pub(super) async fn witness(
         &self,
+        key: &Bytes,
         revision: i64,
-        sample: &[Witness],
-    ) -> Result<(Lineage, bool), Stop> {
-        let read = |revision| {
-            all(sample.iter().map(move |Witness { key, .. }| async move {
-                let request = RangeRequest {
-                    key: key.clone(),
-                    revision,
-                    serializable: true,
-                    ..Default::default()
-                };
-                let response: RangeResponse = self.ask("KV/Range", &request).await?;
+    ) -> Result<Option<Witness>, Stop> {
+        let request =
+            RangeRequest { key: key.clone(), revision, serializable: true, ..Default::default() };
+        match self.ask::<RangeResponse>("KV/Range", &request).await {
+            Ok(response) => {
                 let found = response.kvs.into_iter().next().map(pair_of);
-                Ok::<_, CallError>(Witness::new(key.clone(), found.as_ref()))
-            }))
-        };
-        let lineage = match read(revision).await {
-            Err(error) if error.says(COMPACTED) => read(0)
-                .await
-                .map(|found| (Lineage::at_later_revision(revision, sample, &found), false)),
-            found => found.map(|found| (Lineage::at_same_revision(sample, &found), true)),
-        };
-        lineage.map_err(|error| error.describe("compare the source's history"))
+                Ok(Some(Witness::new(request.key, found.as_ref())))
+            }
+            Err(error) if error.says(COMPACTED) => Ok(None),
+            Err(error) => Err(error.describe("compare the source's history")),
+        }
     }
 
     /// The source's version and size.

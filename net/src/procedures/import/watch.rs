@@ -22,6 +22,7 @@ use quorra_core::time::{Duration, Instant};
 use super::changes::Changes;
 use super::concurrency::{AT_ONCE, within};
 use super::endpoints::Endpoints;
+use super::lineage::Sample;
 use super::link::Link;
 use super::{Connection, Environment, Member, Source, Stop};
 
@@ -172,7 +173,7 @@ impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
         self.seen.is_replaced |= revision < switch_revision
             || self.seen.rules_out(revision, source.read_status().await?.raft_index);
         if !self.seen.is_replaced {
-            match source.lineage(switch_revision, sample).await?.0 {
+            match (Sample { revision: switch_revision, keys: sample }).compare(source).await?.0 {
                 Lineage::Same => return Ok(()),
                 Lineage::Different => self.seen.is_replaced = true,
                 Lineage::Unknown => {}
