@@ -270,8 +270,9 @@ impl Catalog {
         // gap.
         let newest_log = self.logs_after(series, floor).next_back().map(|(_, piece)| piece);
         let first_full = || self.fulls(series).find(|full| full.end.index >= floor);
-        // Version 0.2.0 writes neither note, and deletes the log between its older full backups. A later
-        // version writes the label first, and may have stopped before the floor.
+        // A series with neither a label nor a floor is from version 0.2.0, which deletes the log between
+        // older full backups, so its newest one counts. Later versions write the label first: if only the
+        // floor is missing, the leader stopped between the two writes.
         let piece = match self.floor(series).is_some() || self.label(series).is_some() {
             true => newest_log.or_else(first_full),
             false => newest_log.or_else(|| self.fulls(series).next_back()),

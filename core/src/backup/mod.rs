@@ -12,16 +12,19 @@
 //! ```
 //!
 //! A file's name says all that a [`Catalog`] needs, and determines its content. There is no index
-//! that two leaders could overwrite. Empty files (`note.rs`) add what the names of pieces lack.
+//! that two leaders could overwrite. Other metadata, such as a series' history and its leader's
+//! heartbeats, is stored in the names of empty files (`note.rs`).
 //!
 //! # Rules
 //!
 //! - **Lineage.** Each series names its [history](crate::history) and that history's parent. A leader
 //!   continues a series only if its own log contains the last entry, and deletes only within its own
-//!   history. A restore refuses if it could mean more than one history (`choice.rs`).
+//!   history. A restore fails if the request matches more than one history (`choice.rs`).
 //! - **No wall clock decides order or deletion.** The log index orders pieces, and monotonic time ages
-//!   them (`retention.rs`). A time is refused where the timestamps jump (`timeline.rs`).
-//! - **The whole cluster knows the backup**: its key, its progress, and who could take over (`report.rs`).
+//!   them (`retention.rs`). A restore to a point in time fails if the clock jumped around that time
+//!   (`timeline.rs`).
+//! - **Members exchange the backup's status**: the fingerprint of its key, the leader's progress, and
+//!   whether each member could continue the backup as the leader (`report.rs`).
 //! - **Unreadable is not missing.** A [`Fault`] tells them apart, and neither makes a restore fall
 //!   back to older data.
 

@@ -279,7 +279,8 @@ impl Planner<'_> {
         if !is_missing || !self.catalog.losses_until(series, self.stored_until).is_empty() {
             return None;
         }
-        // The leader may still have to upload the log that leads up to the last span.
+        // The floor is the full backup that starts the newest restorable range. Return it only once the
+        // uploaded log has reached it, because the entries before it may still be waiting for upload.
         let uploaded = self.catalog.tip_of(series)?.end.index;
         self.catalog
             .spans(series)

@@ -175,7 +175,8 @@ pub(super) fn probe(
     }
     let shows = |files| {
         let catalog = Catalog::of_listing(&files);
-        // The branch alone is not enough: the cluster that this one was copied from may write to it here.
+        // Require the leader's series too. If this cluster was started from a copy of another one's data,
+        // the original may be writing the same branch to this member's target.
         let has_series = series.is_none_or(|it| catalog.all_series().contains(&it));
         expected.is_none_or(|it| has_series && has_stored(&catalog, it))
     };

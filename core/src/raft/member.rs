@@ -52,8 +52,8 @@ impl Raft {
         Self { state, role: Role::Follower(follower) }
     }
 
-    /// Starts with this term and vote instead of the recovered ones, which must not be newer. They count as
-    /// durable only once they have been written again.
+    /// Replaces the recovered term and vote. The term must not decrease. The vote, and the term if it is
+    /// higher, count as durable only once they have been written to the WAL.
     pub(crate) fn rewrite_hard_state(&mut self, hard_state: HardState) {
         assert!(hard_state.term >= self.state.term(), "terms never go back");
         self.state.hard_state = hard_state;

@@ -97,7 +97,8 @@ impl Survey {
             };
             match cursor.window(u64::from(header.length)) {
                 Ok(bytes) => {
-                    // An older version does not count the zeros of an intact record.
+                    // Versions before 0.5.0 write 0 for `zero_sectors`, so `lacks_sector` can be true for an
+                    // intact record. A sector counts as lost only if the entries also fail to decode.
                     self.has_remains = tear::lacks_sector(&header, &bytes)
                         && record::decode_entries(&header, &bytes).is_err();
                 }

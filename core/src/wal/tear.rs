@@ -31,8 +31,9 @@ pub(super) fn explains_header(bytes: &[u8], segment: u64, offset: u64) -> bool {
     if claimed.entries > 0 && u64::from(claimed.length) > wide(RECORD_HEADER_BYTES) {
         return ends_by(FLAGS_AT);
     }
-    // A record without entries has zero flags unless it resets the log, and may have a commit index of zero.
-    // So if its checksum points to a single wrong bit, that bit must lie in a missing sector.
+    // An intact record without entries can end in zeros (its commit index and flags), so those do not prove
+    // a torn write. If flipping one bit makes the header valid, it counts as torn only if that bit lies in
+    // the second sector, and that sector is all zeros.
     match RecordHeader::flipped_byte(bytes) {
         Some(at) => at >= boundary && ends_by(boundary),
         None => ends_by(COMMIT_INDEX_AT),

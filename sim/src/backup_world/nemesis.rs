@@ -186,7 +186,7 @@ impl BackupWorld {
     }
 
     /// Below format level 3, only the target records that the backup is encrypted. Once it has lost every
-    /// encrypted piece and heartbeat, the next backup is a first one.
+    /// encrypted piece and heartbeat, the cluster cannot know that, so the model stops requiring encryption.
     fn forget_traceless_encryption(&mut self) {
         let mut pieces = self.target.objects.keys().filter_map(|name| Piece::parse(name));
         let has_heartbeat = self.target.objects.keys().any(|name| name.contains("-heartbeat-"));

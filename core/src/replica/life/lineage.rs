@@ -33,7 +33,8 @@ impl Replica {
         let state = self.state();
         let stage = match (state.cluster_key(), self.beginning) {
             (Some(key), _) => {
-                // A member that serves reads must know its history, or it could not pause for another.
+                // Report the history ID as soon as this member serves reads. It needs the ID to detect a
+                // split brain, and to stop serving clients then.
                 let id = state.history().filter(|_| self.has_joined()).map(|it| it.id);
                 Stage::Member { root: Root::of(key), id }
             }
@@ -96,8 +97,9 @@ impl Replica {
     /// Whether this member's uncommitted entries may belong to another history than the leader's.
     ///
     /// Wiped members that bootstrap again can elect a leader before they hear from a member with the old
-    /// data, and without a cluster key the handshake lets them talk. The key ends the doubt. In a history
-    /// that an older version began, so does any other command, because that version may never log a key.
+    /// data, and without a cluster key the handshake lets them talk. This returns false once a cluster key
+    /// is applied. An older version may never log a key, so it also returns false once a member has published
+    /// its name and URLs, or a cluster that was not restored holds data.
     pub(in crate::replica) fn may_have_foreign_entries(&self) -> bool {
         let state = self.state();
         state.cluster_key().is_none()

@@ -435,7 +435,7 @@ impl Recovery {
         recovered: Box<wal::Recovered>,
     ) -> Result<RecoveryStep, RecoveryError> {
         let rescued = self.rescued;
-        // A forced start creates the file itself, and leaves the rescued term behind.
+        // A forced start creates the file later, and begins a higher term, so it needs no rescued vote.
         if self.remembered.is_none() && !self.alone && rescued != HardState::default() {
             let mut note = Remembered::default().restarted(recovered.wal.mark());
             (note.member, note.rescued) = (Some(recovered.wal.identity().member), rescued);

@@ -36,8 +36,8 @@ impl DownloadPace {
         Self { due: now, last_duration: Duration::ZERO }
     }
 
-    /// The shorter of the last two downloads counts, because a download also takes longer while either side
-    /// stalls. An old password would then stay valid for many times as long as the stall.
+    /// Bases the pause on the shorter of the last two downloads. Otherwise a stall on either side would delay
+    /// the next download by `PAUSE_FACTOR` times the stall, and an old password would stay valid that long.
     fn on_end(&mut self, began: Instant, now: Instant) {
         let duration = now.since(began);
         let shorter = duration.min(std::mem::replace(&mut self.last_duration, duration));
