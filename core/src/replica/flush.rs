@@ -58,8 +58,7 @@ impl Replica {
         let (now, applied) = (self.now.monotonic, self.machine.applied());
         self.machine.state_mut().v3_mut().revoke_pins(now);
         self.machine.state_mut().v3_mut().clear_read_cache();
-        let has_ttl = self.machine.state().v2().next_deadline().is_some();
-        self.storage.note_clock_lag(self.clock.lag(self.now, has_ttl));
+        self.storage.note_clock_lag(self.clock.lag(self.now));
         self.storage.advance(now, &self.raft, applied, self.machine.state_mut(), effects);
         if let Some(index) = self.storage.overruled() {
             self.stop(StopReason::Overruled(index), effects);

@@ -135,6 +135,23 @@ fn a_lock_keeps_its_ttl_if_all_members_restart_after_an_old_entry_has_set_the_ti
     assert!(!is_there(&cluster.call(follower, get("/lock"))));
 }
 
+/// Otherwise a member whose clock is ahead would expire the first lock at once, if it became the leader after all
+/// members had crashed right after that write.
+#[test]
+fn the_lag_is_stored_before_any_ttl_is_pending() {
+    let mut cluster = Cluster::started(3);
+    let ahead = MemberId(cluster.leader().expect("it was started").0 % 3 + 1);
+    cluster.kill(ahead);
+    cluster.nodes.get_mut(&ahead).expect("it is a member").clock_ahead = Duration::from_secs(300);
+    cluster.start(ahead);
+    wait_seconds(&mut cluster, 3);
+    (1..=3).for_each(|id| cluster.kill(MemberId(id)));
+    cluster.start(ahead);
+    let replica = cluster.nodes[&ahead].replica.as_ref().expect("it runs");
+    let error = replica.time(cluster.now_of(ahead)).0 - cluster.now.wall.0;
+    assert!((-SECOND..=0).contains(&error), "its cluster time is off by {error} ns");
+}
+
 #[test]
 fn a_restart_does_not_bring_back_a_lag_that_the_leader_has_corrected() {
     let mut cluster = Cluster::started(3);

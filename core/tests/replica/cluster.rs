@@ -22,6 +22,8 @@ pub(crate) struct Node {
     pub(crate) replica: Option<Replica>,
     pub(crate) files: BTreeMap<File, Vec<u8>>,
     pub(crate) stopped: Option<StopReason>,
+    /// How far the member's wall clock is ahead of [`Cluster::now`].
+    pub(crate) clock_ahead: Duration,
     /// The disk corrupts writes to checkpoints.
     pub(crate) spoils: bool,
     /// The disk is full, except for the space that the replica has reserved.
@@ -101,6 +103,7 @@ impl Cluster {
             replica: None,
             files: BTreeMap::new(),
             stopped: None,
+            clock_ahead: Duration::ZERO,
             spoils: false,
             is_full: false,
             fails_preallocation: false,
@@ -223,8 +226,9 @@ impl Cluster {
             .map(|(file, bytes)| Found { file: *file, length: bytes.len() as u64 })
             .collect();
         let options = self.options(id.0 * 1000 + starts, starts);
+        let now = self.now_of(id);
         let mut recovery =
-            Recovery::start(options, found, Some(bootstrap), self.now).skipping_covered_wal(true);
+            Recovery::start(options, found, Some(bootstrap), now).skipping_covered_wal(true);
         if self.repairs {
             recovery = recovery.repairing();
         }
@@ -374,14 +378,21 @@ impl Cluster {
         }
     }
 
+    /// What this member's clocks show.
+    pub(crate) fn now_of(&self, id: MemberId) -> Now {
+        let ahead = self.nodes.get(&id).map_or(Duration::ZERO, |node| node.clock_ahead);
+        Now { wall: self.now.wall + ahead, ..self.now }
+    }
+
     /// Passes an input to a member and performs its effects. Input for a stopped member is dropped.
     pub(crate) fn input(&mut self, id: MemberId, input: Input) {
         let mut inputs = VecDeque::from([input]);
         while let Some(input) = inputs.pop_front() {
+            let now = self.now_of(id);
             let node = self.nodes.get_mut(&id);
             let Some(replica) = node.and_then(|node| node.replica.as_mut()) else { return };
             let mut effects = Effects::new();
-            replica.step(self.now, input, &mut effects);
+            replica.step(now, input, &mut effects);
             if self.is_checked {
                 replica.check();
             }

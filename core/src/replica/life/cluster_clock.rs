@@ -91,9 +91,10 @@ impl ClusterClock {
         counted.max(rumour.map_or(now.wall - self.stored_lag, |rumour| rumour.min(now.wall)))
     }
 
-    /// How far behind the wall clock the time must resume after a restart. `has_ttl` is true if a TTL is
-    /// pending.
-    pub(crate) fn lag(&mut self, now: Now, has_ttl: bool) -> Duration {
+    /// How far behind the wall clock the time must resume after a restart.
+    ///
+    /// It counts even while no TTL is pending, because a crash can follow the first one before it is stored.
+    pub(crate) fn lag(&mut self, now: Now) -> Duration {
         let behind_wall = |time: WallTime| {
             let nanoseconds = now.wall.0.saturating_sub(time.0);
             Duration::from_nanos(u64::try_from(nanoseconds).unwrap_or_default())
@@ -108,7 +109,6 @@ impl ClusterClock {
         let jump = behind_wall(before.wall + now.monotonic.since(before.monotonic));
         match () {
             () if !self.is_known => self.stored_lag,
-            () if !has_ttl => Duration::ZERO,
             () if jump > CLOCK_TOLERANCE => lag.saturating_sub(jump),
             () => lag,
         }
@@ -376,15 +376,14 @@ mod tests {
     #[test]
     fn the_stored_lag_omits_only_a_jump_of_the_own_wall_clock() {
         let mut clock = ClusterClock::new(Instant(0), WallTime(0), &[]);
-        assert_eq!(clock.lag(at(1, -YEAR), true), Duration::ZERO);
+        assert_eq!(clock.lag(at(1, -YEAR)), Duration::ZERO);
         clock.on_leader_report(at(2, 0).monotonic, at(2, 0).wall, entry(1));
-        assert_eq!(clock.lag(at(2, 0), true), Duration::ZERO, "that jump has left no lag");
+        assert_eq!(clock.lag(at(2, 0)), Duration::ZERO, "that jump has left no lag");
         clock.on_entries(at(12, 0).monotonic, &written(1, 2, at(3, 0).wall), Term(1));
-        assert_eq!(clock.lag(at(12, 0), true), Duration::from_secs(9));
-        assert_eq!(clock.lag(at(13, YEAR), true), Duration::from_secs(9));
-        assert_eq!(clock.lag(at(14, -YEAR), true), Duration::ZERO);
-        assert_eq!(clock.lag(at(15, 0), true), Duration::from_secs(9), "the jumps cancel out");
-        assert_eq!(clock.lag(at(16, 0), false), Duration::ZERO);
+        assert_eq!(clock.lag(at(12, 0)), Duration::from_secs(9));
+        assert_eq!(clock.lag(at(13, YEAR)), Duration::from_secs(9));
+        assert_eq!(clock.lag(at(14, -YEAR)), Duration::ZERO);
+        assert_eq!(clock.lag(at(15, 0)), Duration::from_secs(9), "the jumps cancel out");
     }
 
     #[test]
