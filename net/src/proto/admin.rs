@@ -127,7 +127,7 @@ messages! {
         4 revision: i64,
         /// The newest revision that the source is known to have.
         5 source_revision: i64,
-        /// What the source has that is not imported.
+        /// Warnings for the operator, such as what the source has that is not imported.
         6 warning: String,
         /// Why the import does not advance. Empty while it does.
         7 problem: String,

@@ -62,7 +62,7 @@ pub(super) struct View {
     /// The newest source revision of which this cluster has had a complete copy.
     pub(super) copied: i64,
     /// The revisions at which the importing cluster has saved its imported data to a file that still exists.
-    kept: BTreeSet<i64>,
+    pub(super) kept: BTreeSet<i64>,
     is_aborted: bool,
 }
 

@@ -11,7 +11,7 @@ use super::operator::{Act, PATIENCE, SOURCE_ID, command};
 use super::rpc::Dialer;
 use super::{COPY, ImportWorld, MILLISECOND, SECOND, SOURCE};
 use crate::case::Case;
-use crate::check::Verdict;
+use crate::check::{Verdict, Violation};
 use crate::fleet::waiting::Waiting;
 use crate::trace::Trace;
 
@@ -120,9 +120,43 @@ fn an_import_that_has_missed_a_deletion_loads_a_new_snapshot() {
             }
             assert_eq!(world.finish().await?, Phase::Finished, "{trigger}");
             assert_eq!(world.copy_view().keys, world.checker.source().keys, "{trigger}");
+            let kept = world.copy_view().kept.last().copied();
+            assert_eq!(unproven_revision(world).await?, kept, "{trigger}");
             Ok(())
         });
     }
+}
+
+/// The revision of the replaced copy that the status warns about.
+async fn unproven_revision(world: &mut ImportWorld) -> Result<Option<i64>, Violation> {
+    let status = world.repeat("the status", async |it| command(&it, COPY, "status").await).await?;
+    let rest = status.warning.split("the import replaced its copy at revision ").nth(1);
+    Ok(rest.and_then(|it| it.split(' ').next()?.parse().ok()))
+}
+
+/// A source that was compacted while the import was cut off may also have been restored from a backup.
+#[test]
+fn the_status_warns_about_a_copy_that_was_replaced_without_proof() {
+    run(async |world| {
+        world.deploy_import(world.copy.clone(), world.flags())?;
+        world.await_phase(Phase::Following).await?;
+        assert_eq!(unproven_revision(world).await?, None);
+        let old = world.copy_view().revision;
+        world.separate(20 * SECOND);
+        world.wait(10 * SECOND).await?;
+        for _ in 0..3 {
+            write(world, &["unseen"], &[]).await?;
+        }
+        compact_at(world, old + 3).await?;
+        assert!(world.wait_until(PATIENCE, |it| it.copy_view().copied == old + 3).await?);
+        assert_eq!(unproven_revision(world).await?, Some(old));
+
+        world.act(Act::RestartCopy)?;
+        assert_eq!(world.finish().await?, Phase::Finished);
+        assert_eq!(unproven_revision(world).await?, Some(old));
+        assert_eq!(world.copy_view().kept, BTreeSet::from([old]));
+        Ok(())
+    });
 }
 
 /// The restored source has the copy's old keys, and has passed its revision and Raft index.

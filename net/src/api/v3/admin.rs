@@ -138,7 +138,8 @@ pub(super) fn import_status(view: View<'_>) -> ImportResponse {
     let renewed = seen.renewed_leases.iter().filter(|_| is_current);
     let notes = SourceNotes::of(&import.origin);
     let balancer = notes.balancer_warning().unwrap_or_default();
-    let mut warnings = vec![notes.left_behind, balancer, last_copy(view)];
+    let unproven = notes.unproven_warning().unwrap_or_default();
+    let mut warnings = vec![notes.left_behind, balancer, last_copy(view), unproven];
     warnings.retain(|warning| !warning.is_empty());
     ImportResponse {
         id: watch.id,

@@ -9,6 +9,9 @@ use quorra_core::store::live_import::Origin;
 
 /// Precedes each URL in the stored form, so it must not change. Earlier versions show it to the operator.
 const MEMBER_URL: &str = " --import-from does not name the source's member at ";
+/// Precedes [`SourceNotes::unproven_revision`] in the stored form, under the same rule.
+const UNPROVEN: &str =
+    " member/import-copy-*.snap may have writes that the source has lost, up to revision ";
 
 /// See the module.
 #[derive(Debug, PartialEq, Eq)]
@@ -17,16 +20,39 @@ pub(crate) struct SourceNotes {
     pub(crate) left_behind: String,
     /// The client URLs of the source's members, if `--import-from` named none of them.
     pub(crate) member_urls: Vec<String>,
+    /// The revision of the last copy that was replaced without proof that the source had all of its writes:
+    /// see module `old_copy`.
+    pub(crate) unproven_revision: Option<i64>,
 }
 
 impl SourceNotes {
     pub(crate) fn of(origin: &Origin) -> Self {
         let mut fields = origin.warning.split(MEMBER_URL).map(str::to_owned);
-        Self { left_behind: fields.next().unwrap_or_default(), member_urls: fields.collect() }
+        let first = fields.next().unwrap_or_default();
+        let (left_behind, revision) = first.split_once(UNPROVEN).unwrap_or((&first, ""));
+        Self {
+            left_behind: left_behind.into(),
+            member_urls: fields.collect(),
+            unproven_revision: revision.parse().ok(),
+        }
     }
 
     pub(super) fn encode(&self) -> String {
-        self.member_urls.iter().fold(self.left_behind.clone(), |text, url| text + MEMBER_URL + url)
+        let unproven = self.unproven_revision.map(|revision| format!("{UNPROVEN}{revision}"));
+        let first = self.left_behind.clone() + &unproven.unwrap_or_default();
+        self.member_urls.iter().fold(first, |text, url| text + MEMBER_URL + url)
+    }
+
+    /// A warning that a replaced copy may have writes that the source has lost. None if there is no such copy.
+    pub(crate) fn unproven_warning(&self) -> Option<String> {
+        self.unproven_revision.map(|revision| {
+            format!(
+                "the import replaced its copy at revision {revision} with a new snapshot, and could not \
+                 verify that the source still had all of that copy's writes. If the source was wiped or \
+                 restored from a backup, the lost writes are in the files member/import-copy-*.snap on \
+                 this cluster's members. If it was not, you can delete those files"
+            )
+        })
     }
 
     /// A warning that `--import-from` seems to name a load balancer. None if it names a member's own URL.
@@ -62,11 +88,29 @@ mod tests {
         ];
         for (stored, left_behind, urls) in cases {
             let member_urls = urls.iter().map(|url| (*url).to_owned()).collect();
-            let notes = SourceNotes { left_behind: left_behind.into(), member_urls };
+            let notes = SourceNotes {
+                left_behind: left_behind.into(),
+                member_urls,
+                unproven_revision: None,
+            };
             let origin = Origin { warning: stored.into(), ..Origin::default() };
             assert_eq!(SourceNotes::of(&origin), notes);
             assert_eq!(notes.encode(), stored);
             assert_eq!(notes.balancer_warning().is_none(), urls.is_empty());
         }
+    }
+
+    /// Version 0.4.0 takes all text after the first URL's prefix for URLs.
+    #[test]
+    fn the_unproven_revision_is_stored_before_the_urls() {
+        let stored = "v2 member/import-copy-*.snap may have writes that the source has lost, up to revision 7 \
+                      --import-from does not name the source's member at http://a";
+        let notes = SourceNotes {
+            left_behind: "v2".into(),
+            member_urls: vec!["http://a".into()],
+            unproven_revision: Some(7),
+        };
+        assert_eq!(SourceNotes::of(&Origin { warning: stored.into(), ..Origin::default() }), notes);
+        assert_eq!(notes.encode(), stored);
     }
 }

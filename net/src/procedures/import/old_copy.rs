@@ -5,13 +5,15 @@
 //!
 //! The file stays afterwards unless the source is proven to have all of the copy's writes. If the source was
 //! compacted past the copy's revision while the import was disconnected, there is no such proof: it may have
-//! been restored from an older backup, and have grown since.
+//! been restored from an older backup, and have grown since. The import's status then warns about the file,
+//! because only the operator knows whether that happened.
 
 use quorra_core::plant::Bug;
 use quorra_core::replica::{ImportNext, ImportReport};
 use quorra_core::time::Duration;
 
 use super::link::Link;
+use super::notes::SourceNotes;
 use super::{Environment, Member, Stop};
 
 /// How often the member is asked whether it has written the copy to disk as a checkpoint (a Raft snapshot).
@@ -48,6 +50,18 @@ pub(super) async fn keep<E: Environment, M: Member>(
     };
     env.log(!is_continued, &format!("the copy at revision {revision} is kept in {place}, {why}"));
     Ok(Some(revision))
+}
+
+/// The value of [`SourceNotes::unproven_revision`] for the next snapshot. `kept` is the result of [`keep`].
+pub(super) fn unproven_revision(
+    report: &ImportReport,
+    kept: Option<i64>,
+    is_continued: bool,
+) -> Option<i64> {
+    // A proof holds only for one connection, so a load that was interrupted has none for the copy it replaced.
+    let replaced = report.watch.as_ref().map(|watch| watch.replaced_revision).filter(|it| *it > 0);
+    let unproven = kept.or(replaced).filter(|_| !is_continued);
+    unproven.or(SourceNotes::of(&report.progress.origin).unproven_revision)
 }
 
 /// The newest revision that was copied. The source must not be behind it.

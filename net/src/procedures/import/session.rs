@@ -245,6 +245,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         let notes = SourceNotes {
             left_behind: connection.left_behind(),
             member_urls: Endpoints::of(source).await?.behind_balancer(),
+            unproven_revision: old_copy::unproven_revision(self.link.report(), kept, is_continued),
         };
         if let Some(warning) = notes.balancer_warning() {
             self.env.log(true, &warning);
@@ -298,7 +299,9 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         let copied = self.link.inspect().await?.users;
         self.access.loaded(copied);
         self.link.step(Step::Loaded).await?;
-        if let Some(revision) = kept.filter(|_| is_continued && users.is_some()) {
+        // An unproven copy stays. So does a proven one with the same revision, because they share one file.
+        if let Some(revision) = kept.filter(|_| kept != notes.unproven_revision && users.is_some())
+        {
             self.env.discard_copy(revision);
         }
         self.env.log(false, "the import has loaded the snapshot, and follows the source");
