@@ -140,6 +140,8 @@ impl Scan {
         apply: &mut dyn FnMut(&Entry),
     ) {
         cursor.advance(Identity::HEADER_BYTES);
+        // Where the last record with an intact header ends, or where the first record begins.
+        let mut end = cursor.offset;
         while cursor.left() > 0 && self.newest.0.saturating_add(1) < limit {
             let bytes = window(&mut cursor, wide(RECORD_HEADER_BYTES), read);
             let Some((header, checksum)) = header_at(&cursor, &bytes) else {
@@ -160,18 +162,29 @@ impl Scan {
             if let Err(reason) = record::decode_entries_into(&header, &bytes, &mut entries) {
                 self.note(cursor.segment, cursor.offset, reason);
             }
-            self.accept(&header, entries);
+            self.accept(&header, entries, self.has_lost_no_entries(&header, end));
             (self.newest, self.has_remains) = ((header.sequence, checksum), false);
             while let Some(entry) = self.held.pop_front_if(|it| it.index <= header.commit_index) {
                 self.released = Position { term: entry.term, index: entry.index };
                 apply(&entry);
             }
             cursor.advance(u64::from(header.length));
+            end = cursor.offset;
         }
     }
 
+    /// Whether the gap from the offset `start` to this record has room only for the headers of the records that
+    /// are missing. That proves that they had no entries.
+    fn has_lost_no_entries(&self, header: &RecordHeader, start: u64) -> bool {
+        let missing = header.sequence.saturating_sub(self.newest.0).saturating_sub(1);
+        // Of several records that are missing at a segment's start, some may belong to the previous segment.
+        let are_all_in_gap = missing == 1 || missing > 1 && start > Identity::HEADER_BYTES;
+        let headers = missing.saturating_mul(wide(RECORD_HEADER_BYTES));
+        are_all_in_gap && header.offset.saturating_sub(start) == headers
+    }
+
     /// `entries` are those of the record that come before its first damaged one.
-    fn accept(&mut self, header: &RecordHeader, entries: Vec<Entry>) {
+    fn accept(&mut self, header: &RecordHeader, entries: Vec<Entry>, has_lost_no_entries: bool) {
         let follows = (header.sequence.saturating_sub(1), header.previous_checksum) == self.newest;
         self.tear.take_if(|tear| tear.record < header.durable_before);
         if !follows && self.tear.is_none() && header.durable_before <= self.newest.0 {
@@ -184,7 +197,7 @@ impl Scan {
         if header.reset || header.base != self.base {
             (self.base, self.is_astray) = (header.base, false);
             self.held.clear();
-        } else if !follows && !is_current {
+        } else if !follows && !is_current && !has_lost_no_entries {
             self.held.clear();
         }
         if header.entries > 0 || !follows {

@@ -81,13 +81,43 @@ fn a_lost_record_of_a_later_term_costs_uncommitted_entries_only_if_it_was_synced
         };
         let entries = vec![Entry::new(Term(1), Index(1), EntryKind::Empty, Bytes::new())];
         node.write(wal.append(&LogBatch { entries, ..in_term(1) }));
-        let _lost = wal.append(&in_term(2));
+        let entries = vec![Entry::new(Term(2), Index(1), EntryKind::Empty, Bytes::new())];
+        let _lost = wal.append(&LogBatch { entries, ..in_term(2) });
         wal.durable(1 + u64::from(is_synced));
         node.write(wal.append(&in_term(3)));
         let mut salvaged = node.salvage(|_| true);
         assert_eq!(salvaged.apply_unconfirmed().ok(), Some(expected));
         assert!(is_synced || salvaged.is_end_lost, "the operator learns of the torn tail");
     }
+}
+
+/// Such a record cannot have overwritten the uncommitted entries of the term before.
+#[test]
+fn a_damaged_record_without_entries_costs_nothing() {
+    let mut cluster = Cluster::started(1);
+    for _ in 0..2 {
+        put_revision(&cluster.call(MEMBER, put("key", b"value")));
+        cluster.kill(MEMBER);
+        cluster.start_all();
+    }
+    put_revision(&cluster.call(MEMBER, put("key", b"value")));
+    cluster.kill(MEMBER);
+    let node = cluster.nodes.get_mut(&MEMBER).expect("it is a member");
+    let mut tried = 0;
+    for (file, intact) in node.files.clone() {
+        let is_empty_record = |at: &usize| {
+            intact[*at..].starts_with(b"QREC") && intact[at + 8..at + 12] == 112_u32.to_le_bytes()
+        };
+        for at in (0..intact.len()).step_by(8).filter(is_empty_record) {
+            node.files.get_mut(&file).expect("it was listed")[at + 60] ^= 1;
+            let mut salvaged = node.salvage(|_| true);
+            salvaged.apply_unconfirmed().expect("the entries are known");
+            assert_eq!(salvaged.state.revision(), 4, "{file:?} at {at}");
+            node.files.insert(file, intact.clone());
+            tried += 1;
+        }
+    }
+    assert!(tried > 0);
 }
 
 #[test]
