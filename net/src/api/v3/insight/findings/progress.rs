@@ -14,7 +14,8 @@ pub(super) fn all(standing: &Standing<'_>, view: View<'_>) -> Vec<Finding> {
                 Level::Bad,
                 Some(leader),
                 "Entries wait, and the commit index has not advanced for several seconds.",
-                "All writes time out. Check the members' disks, and that large packets pass between them.",
+                "All writes time out. Check the members' disks, and that large packets pass between them. \
+                 Before you restart the leader, save a snapshot from it, because its files may be damaged.",
             ),
             Obstacle::Stalled(member) => (
                 "member-stalled",
