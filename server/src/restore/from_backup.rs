@@ -294,7 +294,10 @@ impl Member {
 
     fn of(mut point: Point, config: &Config, raise: Option<&Raise>) -> Result<Self, String> {
         if point.state.is_importing() {
-            return Err("the source holds a live import that was not finished".into());
+            return Err(format!(
+                "the source holds a live import that was not finished. If it is a copy that an import has \
+                 kept, its file name must begin with {IMPORT_COPY_PREFIX}"
+            ));
         }
         point.state.leave_history(point.name.map_or(Index(0), |name| name.index), point.revision);
         if let Some(raise) = raise {

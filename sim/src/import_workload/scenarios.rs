@@ -137,26 +137,31 @@ async fn unproven_revision(world: &mut ImportWorld) -> Result<Option<i64>, Viola
 /// A source that was compacted while the import was cut off may also have been restored from a backup.
 #[test]
 fn the_status_warns_about_a_copy_that_was_replaced_without_proof() {
-    run(async |world| {
-        world.deploy_import(world.copy.clone(), world.flags())?;
-        world.await_phase(Phase::Following).await?;
-        assert_eq!(unproven_revision(world).await?, None);
-        let old = world.copy_view().revision;
-        world.separate(20 * SECOND);
-        world.wait(10 * SECOND).await?;
-        for _ in 0..3 {
-            write(world, &["unseen"], &[]).await?;
-        }
-        compact_at(world, old + 3).await?;
-        assert!(world.wait_until(PATIENCE, |it| it.copy_view().copied == old + 3).await?);
-        assert_eq!(unproven_revision(world).await?, Some(old));
+    // An empty copy has no keys to compare, but a restored source would have lost their deletion.
+    for deletions in [&[][..], &["configuration"]] {
+        run(async |world| {
+            write(world, &[], deletions).await?;
+            compact_at(world, world.checker.source().revision).await?;
+            world.deploy_import(world.copy.clone(), world.flags())?;
+            world.await_phase(Phase::Following).await?;
+            assert_eq!(unproven_revision(world).await?, None);
+            let old = world.copy_view().revision;
+            world.separate(20 * SECOND);
+            world.wait(10 * SECOND).await?;
+            for _ in 0..3 {
+                write(world, &["unseen"], &[]).await?;
+            }
+            compact_at(world, old + 3).await?;
+            assert!(world.wait_until(PATIENCE, |it| it.copy_view().copied == old + 3).await?);
+            assert_eq!(unproven_revision(world).await?, Some(old));
 
-        world.act(Act::RestartCopy)?;
-        assert_eq!(world.finish().await?, Phase::Finished);
-        assert_eq!(unproven_revision(world).await?, Some(old));
-        assert_eq!(world.copy_view().kept, BTreeSet::from([old]));
-        Ok(())
-    });
+            world.act(Act::RestartCopy)?;
+            assert_eq!(world.finish().await?, Phase::Finished);
+            assert_eq!(unproven_revision(world).await?, Some(old));
+            assert_eq!(world.copy_view().kept, BTreeSet::from([old]));
+            Ok(())
+        });
+    }
 }
 
 /// The restored source has the copy's old keys, and has passed its revision and Raft index.
@@ -188,6 +193,52 @@ fn a_restored_source_is_not_taken_for_missed_changes() {
             let status = world.perform(async |it| command(&it, COPY, "status").await).await?;
             let problem = status.expect("the copy responds").problem;
             assert!(problem.contains("has other keys than the copy"), "{problem}");
+            assert_eq!(world.copy_view().keys, keys);
+            Ok(())
+        });
+    }
+}
+
+/// After a compaction at the newest revision, the sample has only the first keys, which a backup has too.
+#[test]
+fn a_restored_source_with_the_sampled_keys_is_followed_only_if_it_has_all_keys() {
+    for is_complete in [false, true] {
+        run(async |world| {
+            let task = async |dialer: Dialer| {
+                let put =
+                    |n| Op::Put(PutRequest { key: format!("a{n}").into(), ..Default::default() });
+                let success = (0..40).map(|n| RequestOp { request: Some(put(n)) }).collect();
+                let request = TxnRequest { success, ..Default::default() };
+                dialer.open(SOURCE).ask::<()>("KV/Txn", request).await
+            };
+            world.repeat("the first keys", task).await?;
+            let snapshot = async |it: Dialer| it.open(SOURCE).snapshot().await.ok();
+            let mut backup = world.repeat("a backup", snapshot).await?;
+            world.deploy_import(world.copy.clone(), world.flags())?;
+            world.await_phase(Phase::Following).await?;
+            write(world, &["last"], &[]).await?;
+            let revision = world.checker.source().revision;
+            compact_at(world, revision).await?;
+            if is_complete {
+                backup = world.repeat("a backup", snapshot).await?;
+            }
+            world.wait(5 * SECOND).await?;
+            let keys = world.copy_view().keys.clone();
+
+            world.checker.is_source_gone = true;
+            world.separate(10 * SECOND);
+            world.remove(world.source.clone());
+            world.deploy_source(SOURCE_ID, Some(&backup))?;
+            if !is_complete {
+                write(world, &["other"], &[]).await?;
+            }
+            world.wait(PATIENCE).await?;
+            let status =
+                world.repeat("the status", async |it| command(&it, COPY, "status").await).await?;
+            match is_complete {
+                true => assert_eq!(status.problem, ""),
+                false => assert!(status.problem.contains("has begun a new Raft log"), "{status:?}"),
+            }
             assert_eq!(world.copy_view().keys, keys);
             Ok(())
         });

@@ -20,6 +20,8 @@ use super::{Environment, Member, Source, Stop};
 /// separates the later ones.
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_secs(600);
+/// After [`has_all_keys`] has found a difference, it pauses this many times as long as that took.
+const PAUSE_FACTOR: u32 = 20;
 /// Pages grow from the first size to the second, as long as they stay below [`PAGE_BYTES`].
 const PAGE_KEYS: (usize, usize) = (16, 10_000);
 const PAGE_BYTES: usize = 16 << 20;
@@ -40,15 +42,14 @@ impl Fingerprint {
         Ok(Self { history, keys: link.inspect().await?.keys_hash })
     }
 
-    /// Fails if the source differs at this revision. The source may accept writes meanwhile. If it has
-    /// compacted further than the copy, the hashes are not comparable and the check passes.
-    pub(super) async fn check<E: Environment>(self, source: &Source<'_, E>) -> Result<(), Stop> {
+    /// Fails if the source differs at this revision. The source may accept writes meanwhile. False if it has
+    /// compacted further than the copy, so that the two cannot be compared.
+    pub(super) async fn check<E: Environment>(self, source: &Source<'_, E>) -> Result<bool, Stop> {
         let Hashed { hash, revision, compact_revision } = self.history;
         match source.hash_at(revision).await? {
-            Some(theirs) if theirs.hash == hash || theirs.compact_revision > compact_revision => {
-                Ok(())
-            }
-            _ => self.check_keys(source).await.map(drop),
+            Some(theirs) if theirs.hash == hash => Ok(true),
+            Some(theirs) if theirs.compact_revision > compact_revision => Ok(false),
+            _ => self.check_keys(source).await,
         }
     }
 
@@ -81,7 +82,28 @@ impl Fingerprint {
     }
 }
 
-type Check<'a> = Pin<Box<dyn Future<Output = Result<(), Stop>> + 'a>>;
+/// Whether a source that was restored from a backup has exactly the copy's keys at the copy's revision.
+///
+/// While it does not, the import retries every second. So that the source is not read all the time, this
+/// returns false without a comparison until the last one's pause is over.
+pub(super) async fn has_all_keys<E: Environment, M: Member>(
+    source: &Source<'_, E>,
+    link: &mut Link<'_, E, M>,
+) -> Result<bool, Stop> {
+    let (env, began) = (source.env(), source.env().now());
+    if began < link.keys_comparison_due {
+        return Ok(false);
+    }
+    match Fingerprint::of(link).await?.check_keys(source).await {
+        Err(Stop::Outdated(_)) => {
+            link.keys_comparison_due = env.now() + env.now().since(began) * PAUSE_FACTOR;
+            Ok(false)
+        }
+        outcome => outcome,
+    }
+}
+
+type Check<'a> = Pin<Box<dyn Future<Output = Result<bool, Stop>> + 'a>>;
 
 /// Compares periodically while the import follows the source's changes. Copying continues while the source
 /// computes its hash.
@@ -89,11 +111,13 @@ pub(super) struct Comparisons<'a, E: Environment> {
     source: &'a Source<'a, E>,
     due: Instant,
     running: Option<Check<'a>>,
+    /// A comparison has shown that the source has the same data as the copy.
+    pub(super) has_matched: bool,
 }
 
 impl<'a, E: Environment> Comparisons<'a, E> {
     pub(super) fn new(source: &'a Source<'a, E>) -> Self {
-        Self { source, due: source.env().now() + FIRST_PAUSE, running: None }
+        Self { source, due: source.env().now() + FIRST_PAUSE, running: None, has_matched: false }
     }
 
     /// Returns the difference, if a comparison has just found one.
@@ -112,7 +136,7 @@ impl<'a, E: Environment> Comparisons<'a, E> {
             Err(Stop::Outdated(difference)) => return Ok(Some(difference)),
             // Only log the failure: `finish` compares again before it makes the source read-only.
             Err(stop) => env.log(true, &stop.into_reason()),
-            Ok(()) => {}
+            Ok(is_same) => self.has_matched |= is_same,
         }
         Ok(None)
     }

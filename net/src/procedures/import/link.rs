@@ -6,7 +6,7 @@
 use quorra_core::plant::Bug;
 use quorra_core::replica::{ImportInspection, ImportNext, ImportReport, JobId};
 use quorra_core::store::live_import::{Observation, Phase, Step};
-use quorra_core::time::Duration;
+use quorra_core::time::{Duration, Instant};
 
 use super::concurrency::within;
 use super::{Environment, Member, Stop};
@@ -24,11 +24,20 @@ pub(super) struct Link<'a, E, M> {
     /// Whether `--import-from` was last seen to name every member of the source. It is kept across
     /// reconnections.
     pub(super) names_all_members: bool,
+    /// When `comparison::has_all_keys` may read the source again. It is kept across reconnections too.
+    pub(super) keys_comparison_due: Instant,
 }
 
 impl<'a, E: Environment, M: Member> Link<'a, E, M> {
     pub(super) fn new(env: &'a E, member: M) -> Self {
-        Self { env, member, job: None, report: None, names_all_members: false }
+        Self {
+            env,
+            member,
+            job: None,
+            report: None,
+            names_all_members: false,
+            keys_comparison_due: env.now(),
+        }
     }
 
     /// Waits until the member wants an answer. False if the member has stopped.

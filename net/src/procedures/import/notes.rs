@@ -49,8 +49,9 @@ impl SourceNotes {
             format!(
                 "the import replaced its copy at revision {revision} with a new snapshot, and could not \
                  verify that the source still had all of that copy's writes. If the source was wiped or \
-                 restored from a backup, the lost writes are in the files member/import-copy-*.snap on \
-                 this cluster's members. If it was not, you can delete those files"
+                 restored from a backup, the lost writes are only in member/import-copy-*.snap on the member \
+                 that was the leader then. In that case, copy those files to another host, and keep \
+                 their names. Otherwise you can delete them"
             )
         })
     }

@@ -21,7 +21,7 @@ use quorra_core::time::Duration;
 
 use super::access::{Access, DownloadPace};
 use super::changes::Changes;
-use super::comparison::{Comparisons, Fingerprint};
+use super::comparison::{Comparisons, Fingerprint, has_all_keys};
 use super::concurrency::{both, race};
 use super::endpoints::Endpoints;
 use super::lineage::Sample;
@@ -137,8 +137,8 @@ struct Session<'a, 'l, E: Environment, M> {
     access: Access<'a, E>,
     /// The leases that were copied, with their TTLs.
     leases: BTreeMap<LeaseId, u64>,
-    /// Whether this connection's source was compared with the copy at the copy's exact revision, or has
-    /// supplied the copy.
+    /// Whether this connection's source has supplied the copy, or all of its data was compared with the copy.
+    /// A sample proves nothing, because a source that was restored from an older backup has most keys too.
     is_proven: bool,
     /// The copy is known to differ from the source, and has to be loaded again.
     differs: bool,
@@ -207,10 +207,13 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         {
             (lineage, is_exact, self.differs) = (Lineage::Same, false, true);
         }
-        self.is_proven |= is_exact || sample.is_empty();
-        // A source that was restored from an older backup has the old keys too. Only a comparison at the
-        // copy's exact revision shows that it lacks nothing.
-        let has_all = is_exact && !sample.is_empty() && self.link.phase() != Phase::Loading;
+        // A restored source is accepted only if it lacks nothing. An empty copy would match a wiped one too.
+        let may_have_all = lineage == Lineage::Same
+            && is_exact
+            && !sample.is_empty()
+            && self.link.phase() != Phase::Loading;
+        let has_all = is_replaced && may_have_all && has_all_keys(self.source, self.link).await?;
+        self.is_proven |= has_all;
         let is_replaced = lineage == Lineage::Different || is_replaced && !has_all;
         self.link.record(|seen| seen.is_replaced = is_replaced).await?;
         let finding = match lineage {
@@ -465,6 +468,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
                 self.differs = true;
                 return Err(Stop::Outdated(difference));
             }
+            self.is_proven |= comparisons.has_matched;
             if self.env.now() >= check_due {
                 self.copy_compaction(changes).await?;
                 let users = self.access.follow().await?;

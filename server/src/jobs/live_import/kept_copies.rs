@@ -28,8 +28,8 @@ pub(super) fn keep(checkpoint: &Path, directory: &Path, revision: i64) -> io::Re
         }
         if kept >= COPIES_MAX {
             return Err(io::Error::other(format!(
-                "the leader has {kept} files {}/{IMPORT_COPY_PREFIX}*. Delete them, unless the source \
-                 was restored from a backup",
+                "the leader has {kept} files {}/{IMPORT_COPY_PREFIX}*. Move them to another directory, \
+                 and keep their names. If the source was not wiped or restored, you can delete them",
                 directory.display()
             )));
         }
