@@ -295,7 +295,7 @@ impl Member {
     fn of(mut point: Point, config: &Config, raise: Option<&Raise>) -> Result<Self, String> {
         if point.state.is_importing() {
             return Err(format!(
-                "the source holds a live import that was not finished. If it is a copy that an import has \
+                "this data holds a live import that was not finished. If it is a copy that an import has \
                  kept, its file name must begin with {IMPORT_COPY_PREFIX}"
             ));
         }

@@ -20,7 +20,7 @@ use super::{Environment, Member, Source, Stop};
 /// separates the later ones.
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_secs(600);
-/// After [`has_all_keys`] has found a difference, it pauses this many times as long as that took.
+/// Unless [`has_all_keys`] succeeds, it pauses this many times as long as it took.
 const PAUSE_FACTOR: u32 = 20;
 /// Pages grow from the first size to the second, as long as they stay below [`PAGE_BYTES`].
 const PAGE_KEYS: (usize, usize) = (16, 10_000);
@@ -94,13 +94,16 @@ pub(super) async fn has_all_keys<E: Environment, M: Member>(
     if began < link.keys_comparison_due {
         return Ok(false);
     }
-    match Fingerprint::of(link).await?.check_keys(source).await {
-        Err(Stop::Outdated(_)) => {
-            link.keys_comparison_due = env.now() + env.now().since(began) * PAUSE_FACTOR;
-            Ok(false)
-        }
+    let own = Fingerprint::of(link).await?;
+    // Try the hash first, because a compaction of the source ends a read of all keys.
+    let outcome = match own.check(source).await {
+        Ok(false) => own.check_keys(source).await,
         outcome => outcome,
+    };
+    if !matches!(outcome, Ok(true)) {
+        link.keys_comparison_due = env.now() + env.now().since(began) * PAUSE_FACTOR;
     }
+    if matches!(outcome, Err(Stop::Outdated(_))) { Ok(false) } else { outcome }
 }
 
 type Check<'a> = Pin<Box<dyn Future<Output = Result<bool, Stop>> + 'a>>;

@@ -61,7 +61,7 @@ pub(super) fn unproven_revision(
     // A proof holds only for one connection, so a load that was interrupted has none for the copy it replaced.
     let replaced = report.watch.as_ref().map(|watch| watch.replaced_revision).filter(|it| *it > 0);
     let unproven = kept.or(replaced).filter(|_| !is_continued);
-    unproven.or(SourceNotes::of(&report.progress.origin).unproven_revision)
+    unproven.or_else(|| SourceNotes::of(&report.progress.origin).unproven_revision)
 }
 
 /// The newest revision that was copied. The source must not be behind it.
