@@ -76,6 +76,13 @@ impl BackupWorld {
             && self.model.harmed.is_empty()
             && !self.model.has_wrong_clocks;
         let number = self.living().into_iter().find(|it| is_plain && !self.model.has_twin(*it));
+        // A member that catches up by a snapshot lacks the last uploaded entry. As the next leader, it would
+        // begin a new series with an unscheduled full backup.
+        self.wait(OBSERVED_MAX, |world| {
+            let mut replicas = number.into_iter().flat_map(|it| world.clusters[it].replicas());
+            let first = replicas.next().map(|it| it.raft().commit_index());
+            replicas.all(|it| Some(it.raft().commit_index()) == first)
+        })?;
         let found = number.and_then(|it| Some((it, self.clusters[it].leader()?)));
         let Some((number, leader)) = found else { return Ok(()) };
         let full_interval = nanos(self.settings.policy.full_interval);

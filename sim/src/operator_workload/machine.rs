@@ -201,6 +201,10 @@ impl OperatorWorld {
                 Rule::Starts.require(is_expected, || format!("m{at} cannot start: {refusal}"))?;
             }
             Launch::Running { is_forced, promotion } => {
+                // The flag also reverses the decisions that were made while this start was delayed.
+                if self.overruling.take_if(|it| *it == at).is_some() {
+                    self.meetings = Default::default();
+                }
                 let service = &mut self.services[at];
                 service.seen = 0;
                 let history = self.fleet.machines[at].replica().and_then(|it| it.state().history());

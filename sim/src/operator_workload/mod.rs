@@ -118,6 +118,8 @@ pub(crate) struct OperatorWorld {
     /// Whether the operator has used `--overrule-history`. When two histories meet, the members decide which
     /// one stops serving, and this flag reverses their decision.
     has_overruled: bool,
+    /// The machine that was given that flag, until it has started with it.
+    overruling: Option<usize>,
     /// The newest snapshot that a client has saved.
     snapshot: Option<bytes::Bytes>,
     /// The highest incarnation (the number of a start) so far. As in production, it follows the wall clock.
@@ -185,6 +187,7 @@ impl OperatorWorld {
             late_restores: LateRestores::default(),
             availability: Availability::default(),
             has_overruled: false,
+            overruling: None,
             snapshot: None,
             incarnation: 0,
             is_finalizing: false,

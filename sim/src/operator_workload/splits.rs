@@ -140,6 +140,7 @@ impl OperatorWorld {
             (flags.join, flags.overrule) =
                 (None, advised(&line, "overrule-history").map(history_id));
             (self.meetings, self.has_overruled) = (Meetings::default(), true);
+            self.overruling = Some(at);
         }
         let text = format!("m{at} is restarted as advised: {flags:?}");
         self.note(Kind::Member(at), text);

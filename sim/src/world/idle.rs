@@ -23,6 +23,10 @@ pub(crate) const WATCHED: u64 = 1_000_000_000;
 const SLOW_WRITE: u64 = 200_000_000;
 /// The most turns that a member may take during `WATCHED`, in addition to those for heartbeats.
 const TURNS_MAX: u64 = 400;
+/// A member's wall clock drifts if it moves this many nanoseconds against the cluster time during a check.
+const DRIFT: u64 = 100_000_000;
+/// How often such a member may store that lag during `WATCHED`. It does so for each second of drift.
+const LAG_WRITES_MAX: u64 = 2;
 
 /// What a process has done since its start.
 #[derive(Clone, Copy, Debug, Default)]
@@ -42,6 +46,8 @@ pub(crate) struct Sample {
     seat: usize,
     log: (Term, Index),
     activity: Activity,
+    /// How far the cluster time is behind the member's wall clock, in nanoseconds.
+    lag: i64,
 }
 
 /// Samples the members of the cluster. Empty if a member may rightly write without clients, for example to
@@ -63,7 +69,9 @@ pub(crate) fn sample(world: &mut impl World) -> Vec<Sample> {
             return Vec::new();
         }
         let log = (replica.raft().term(), replica.raft().last().index);
-        samples.push(Sample { seat, log, activity: stage.shared.activity(seat) });
+        let now = member.clock.read(stage.now);
+        let lag = now.wall.0.saturating_sub(replica.time(now).0);
+        samples.push(Sample { seat, log, activity: stage.shared.activity(seat), lag });
     }
     samples
 }
@@ -89,7 +97,8 @@ pub(crate) fn check(world: &mut impl World, settled: &[Sample], rested: &[Sample
     }
     let beats = WATCHED / nanos(world.stage().swarm.knobs.heartbeat_interval) + 1;
     let turns_max = TURNS_MAX + 20 * beats * now.len() as u64;
-    for ((settled, rested), Sample { seat, log, activity }) in settled.iter().zip(rested).zip(&now)
+    for ((settled, rested), Sample { seat, log, activity, lag }) in
+        settled.iter().zip(rested).zip(&now)
     {
         // Each member whose first write has timed out repeats it once.
         let [before, since] =
@@ -111,7 +120,8 @@ pub(crate) fn check(world: &mut impl World, settled: &[Sample], rested: &[Sample
             let (stage, member) = world.at(*seat);
             let batches = activity.disk_batches - rested.activity.disk_batches;
             let is_retrying = settled.activity.begun_checkpoint != activity.begun_checkpoint;
-            Rule::Idle.require(batches == 0 || is_retrying, || {
+            let lag_writes = if settled.lag.abs_diff(*lag) > DRIFT { LAG_WRITES_MAX } else { 0 };
+            Rule::Idle.require(batches <= lag_writes || is_retrying, || {
                 format!("m{seat} still writes to its disk")
             })?;
             Rule::Idle.require(stage.shared.durability.is_closed(member.id), || {
