@@ -170,7 +170,22 @@ impl SmallDisks {
     ) -> Result<A, Violation> {
         let seat = self.any_seat();
         self.fleet.note(Kind::Phase, &self.describe(seat, &format!("gets a {method}")));
-        self.ask(seat, &format!("etcdserverpb.KV/{method}"), request).await?.map_err(|failure| {
+        let (path, installations) =
+            (format!("etcdserverpb.KV/{method}"), self.fleet.shared.installations(seat));
+        let mut outcome = self.ask(seat, &path, request).await?;
+        // A member that receives its client's entry in a snapshot cannot know the result, so the operator
+        // repeats the request. A repeated compaction fails as out of range.
+        if matches!(outcome, Err(Failure::TimedOut))
+            && self.fleet.shared.installations(seat) != installations
+        {
+            outcome = match self.ask(seat, &path, request).await? {
+                Err(Failure::Refused(status)) if status.code == Code::OutOfRange => {
+                    Ok(A::default())
+                }
+                repeated => repeated,
+            };
+        }
+        outcome.map_err(|failure| {
             Rule::Cleanup.broken(&self.describe(seat, &format!("fails {method} with {failure:?}")))
         })
     }

@@ -281,13 +281,19 @@ impl HostWorld {
                 self.rest(self.actors.len() - 1, Duration::from_millis(1));
             }
         }
+        // A refused voter still receives entries over its older connections, and so may look settled. The
+        // operator upgrades it before its clients' writes time out.
+        let upgrade_at = self.fleet.now + 4 * SECOND;
+        let to_upgrade = |world: &Self| {
+            let (unserved, _) = world.unserved(before).filter(|_| world.fleet.now >= upgrade_at)?;
+            world.refused_old_voter().filter(|seat| *seat == unserved)
+        };
         self.run_until(|world| {
             world.fleet.now >= deadline
+                || to_upgrade(world).is_some()
                 || world.unserved(before).is_none() && world.unsettled().is_empty()
         })?;
-        // A refused voter still receives entries over its older connections, and so may look settled.
-        let unserved = self.unserved(before).map(|(seat, _)| seat);
-        if let Some(seat) = self.refused_old_voter().filter(|seat| unserved == Some(*seat)) {
+        if let Some(seat) = to_upgrade(self) {
             self.dismiss(before);
             return self.upgrade_and_settle(seat, phase);
         }
