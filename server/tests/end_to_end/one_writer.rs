@@ -128,7 +128,16 @@ fn a_wiped_quorum_pauses_until_the_operator_overrules_that() {
     assert_eq!(report["findings"][0]["id"], "history-yielded");
     keeper.start();
     wait_until_withdrawn(keeper);
-    restart_as_advised(keeper, "join-history");
+
+    // With a mistyped history ID, the member exits and keeps its data.
+    let flag = advised(keeper, "join-history");
+    keeper.terminate();
+    keeper.start_with(&[format!("--join-history={}", "a".repeat(32))]);
+    assert!(!keeper.wait_for_end().success());
+    keeper.wait_for_line(&["no member of history", "nothing was changed"]);
+    assert!(!keeper.data_dir.join("yielded").exists());
+
+    keeper.start_with(&[flag]);
     assert_eq!(local_value(keeper), "new");
 }
 
