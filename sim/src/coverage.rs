@@ -317,16 +317,21 @@ impl Coverage {
     }
 
     /// Lists the steps of a member's startup and its reasons for refusing to start. Returns how many of them
-    /// no run has reached.
+    /// no run has reached, without an accepted reason.
     fn list_starts(&self, lines: &mut Vec<String>) -> usize {
         let steps = Step::ALL.iter().map(|it| ("start steps", format!("{it:?}")));
         let refusals = Refusal::<()>::KINDS.iter().map(|it| ("start refusals", it.to_string()));
         let mut gaps = 0;
         for (table, name) in steps.chain(refusals) {
-            let runs = self.starts.get(&name);
-            let status = runs.map_or_else(|| "NOT REACHED".into(), |it| format!("{it} runs"));
+            let status = match (self.starts.get(&name), reason(World::Fleet, &name)) {
+                (Some(runs), _) => format!("{runs} runs"),
+                (None, Some(reason)) => format!("not reached: {reason}"),
+                (None, None) => {
+                    gaps += 1;
+                    "NOT REACHED".into()
+                }
+            };
             lines.push(format!("{table:<15} {name}: {status}"));
-            gaps += usize::from(runs.is_none());
         }
         gaps
     }
@@ -403,7 +408,7 @@ fn accepted() -> impl Iterator<Item = [&'static str; 3]> {
     lines.filter_map(|line| line.split(" | ").map(str::trim).collect::<Vec<_>>().try_into().ok())
 }
 
-fn reason(world: World, item: Item) -> Option<&'static str> {
+fn reason(world: World, item: impl fmt::Display) -> Option<&'static str> {
     let (world, item) = (world.name(), item.to_string());
     // The host workload is one of the workloads that run on the fleet, so the fleet's accepted gaps apply to
     // it too.
@@ -449,7 +454,8 @@ mod tests {
     fn every_accepted_gap_names_an_item() {
         for [world, name, _] in accepted() {
             let world = crate::options::world_of(world).expect("a line begins with a world");
-            assert!(items(world).iter().any(|item| item.to_string() == name), "{name}");
+            let is_item = items(world).iter().any(|item| item.to_string() == name);
+            assert!(is_item || Refusal::<()>::KINDS.contains(&name), "{name}");
         }
     }
 }
