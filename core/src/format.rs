@@ -7,12 +7,15 @@
 //! that it supports more. It never goes down. Above [`Level::AUTOMATIC`], a cluster that is not new
 //! also waits until its upgrade is finalized, so that members can return to the previous version.
 //!
-//! | level | version | adds |
-//! | --- | --- | --- |
-//! | 1 | 0.1.0 (commit 8a8526f) | all formats in the versions below |
-//! | 2 | 0.2.0 | the `FormatLevel` command and its checkpoint chunk; unknown peer frames, messages and trailing fields are skipped; compaction frees the values deleted at its revision; members report their memory; the commands and the checkpoint chunk of a live import |
-//! | 3 | 0.3.0 | members report their readiness to finalize an upgrade, and their part in the backup; what [`PROTECTIONS`] lists |
-//! | 4 | 0.4.0 | the checkpoint chunk that identifies the log; forwarded commands name their term; members report their progress, and hand over the times of leases |
+//! - Level 1 (0.1.0, commit 8a8526f) has the original formats.
+//! - Level 2 (0.2.0) adds the `FormatLevel` command, the commands of a live import, and their checkpoint
+//!   chunks. Unknown peer frames, messages and trailing fields are skipped. Compaction frees the values
+//!   deleted at its revision. Members report their memory.
+//! - Level 3 (0.3.0) adds its rows of [`PROTECTIONS`]. Members report their backup status, and whether they
+//!   are ready to finalize an upgrade.
+//! - Level 4 (0.4.0) adds a checkpoint chunk that tells apart logs with the same terms and indexes (module
+//!   `store::term_marks`). A forwarded command names the only term in which it may be appended. Members
+//!   report their progress, and a leader that hands over sends the remaining TTLs of leases to its successor.
 //!
 //! To add a command, a chunk or a message, or to change what applying an entry does:
 //!
@@ -38,18 +41,18 @@ use crate::codec::{DecodeError, Reader};
 pub const WAL_VERSION: u32 = 1;
 /// The first byte of a command. A new kind of command gets a new tag and a level instead.
 pub const COMMAND_VERSION: u8 = 1;
-/// The version that checkpoints are written in. All earlier ones can be read.
+/// The version that checkpoints (Raft snapshots) are written in. All earlier ones can be read.
 ///
 /// Version 2 added keys that span chunks, 3 alarms and the time of each v3 change, 4 the downgrade
 /// target, and 5 the author of each v3 change.
 pub const CHECKPOINT_VERSION: u8 = 5;
-/// The version of the `origin` file.
+/// The version of the [`origin`](crate::disk::File::Origin) file.
 pub const ORIGIN_VERSION: u32 = 1;
-/// The version of the `repair` file, and of `origin` during a self-repair. It adds the term and the
-/// vote.
+/// The version of the [`repair`](crate::disk::File::Repair) file, and of `origin` during a self-repair. It
+/// adds the term and the vote.
 pub const REPAIR_ORIGIN_VERSION: u32 = 2;
-/// The start of each slot of the `mark` file. It has no version: new fields follow the checksum, with
-/// a checksum of their own.
+/// The start of each slot of the [`mark`](crate::disk::File::Mark) file. It has no version: new fields follow
+/// the checksum, with a checksum of their own.
 pub const MARK_MAGIC: &[u8; 8] = b"QuorraMk";
 /// The version of the v2 store's dump inside a snapshot file.
 pub const V2_DUMP_VERSION: u8 = 1;

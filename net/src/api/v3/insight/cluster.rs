@@ -168,7 +168,7 @@ pub(super) fn alarm_name(kind: Kind) -> &'static str {
     }
 }
 
-/// A length of time by its largest unit.
+/// Formats a duration for people, rounded down to a single unit, such as "90 seconds" or "5 days".
 pub(in crate::api::v3) fn span(nanos: i64) -> String {
     let seconds = nanos.max(0) / 1_000_000_000;
     let told = |count: i64, unit: &str| match count {

@@ -17,8 +17,9 @@ use crate::v3::report::log;
 
 const IGNORE_FILE: &str = ".quorraignore";
 
-/// The ignore files of a directory above the layer, in the same repository. Their patterns exclude no files,
-/// and are only used to detect files that may be secret.
+/// The ignore files of a directory above the layer, in the same repository. Their patterns exclude no files.
+/// Instead, a change to a key that its `.quorraignore` matches is refused. A file that its git rules match
+/// may be secret, so it causes a warning, and `diff` hides its contents.
 struct Ancestor {
     path: PathBuf,
     /// The relative path from this directory to the layer's root, with a final slash.
