@@ -73,6 +73,12 @@ impl Remains {
         self.state.stamp()
     }
 
+    /// The hash of the checkpoint's live v3 keys, with their values, revisions and lease IDs.
+    #[must_use]
+    pub fn keys_hash(&self) -> u64 {
+        self.state.v3().keys_hash()
+    }
+
     /// The checkpoint's state, without its keys.
     pub(crate) fn outline(&self) -> &State {
         &self.state
