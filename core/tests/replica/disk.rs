@@ -259,37 +259,74 @@ fn a_deletion_that_exceeds_the_remaining_wal_is_refused_and_elections_go_on() {
     }
 }
 
+/// Writes 200 keys while the members `behind` are down, and leaves the leader with a damaged snapshot of its
+/// whole log.
+fn damage_snapshot_at_last_index(cluster: &mut Cluster, leader: MemberId, behind: &[MemberId]) {
+    cluster.is_checked = false;
+    behind.iter().for_each(|id| cluster.kill(*id));
+    for number in 0..200 {
+        put_revision(&cluster.call(leader, put(&format!("k{number}"), &[7; 1000])));
+    }
+    let damage = |cluster: &mut Cluster| {
+        pass(cluster, Duration::from_secs(1));
+        let files = &mut cluster.nodes.get_mut(&leader).expect("it is a member").files;
+        let snapshot = files.iter_mut().rfind(|(file, _)| matches!(file, File::Checkpoint(_)));
+        snapshot.expect("it has a snapshot").1[10_000] ^= 1;
+    };
+    // The first damage makes the leader write a snapshot of its whole log, which reaches no follower.
+    damage(cluster);
+    let last = cluster.nodes[&leader].replica.as_ref().expect("it runs").status().applied_index;
+    cluster.holds = Box::new(
+        move |_, _, message| matches!(message, Message::Raft(raft::Message::Chunk { chunk, .. }) if chunk.snapshot.index == last),
+    );
+    cluster.start(behind[0]);
+    cluster.wait(|cluster| cluster.nodes[&leader].files.contains_key(&File::Checkpoint(last.0)));
+    cluster.kill(behind[0]);
+    cluster.holds = Box::new(|_, _, _| false);
+    damage(cluster);
+}
+
+/// The only other holder of the writes is down, so the cluster must wait for it and not continue without them.
+#[test]
+fn restarting_a_leader_that_is_blocked_by_a_damaged_snapshot_loses_no_write() {
+    for is_restarted in [false, true] {
+        let mut cluster = Cluster::started(3);
+        cluster.repairs = true;
+        let leader = cluster.leader().expect("it was started");
+        let others = Vec::from_iter(cluster.nodes.keys().copied().filter(|id| *id != leader));
+        let [down, behind] = others[..] else { panic!("there are three") };
+        damage_snapshot_at_last_index(&mut cluster, leader, &[behind]);
+        cluster.kill(down);
+        cluster.start(behind);
+        assert!(cluster.call(leader, put("blocked", b"1")).outcome.is_err());
+        if is_restarted {
+            cluster.kill(leader);
+            cluster.start(leader);
+            pass(&mut cluster, Duration::from_secs(30));
+            assert_eq!(cluster.leader(), None);
+        }
+
+        cluster.start(down);
+        pass(&mut cluster, Duration::from_secs(30));
+        put_revision(&cluster.call(behind, put("later", b"1")));
+        for member in [leader, down, behind] {
+            for number in 0..200 {
+                let reply = cluster.call(member, range(&format!("k{number}"), false));
+                assert_eq!(value_of(&reply), Some(vec![7; 1000]));
+            }
+        }
+    }
+}
+
 /// The leader cannot write another snapshot before it commits, and cannot commit without those followers.
 #[test]
 fn a_leader_hands_over_if_its_quorum_waits_for_a_damaged_snapshot() {
     for is_elected_again in [false, true] {
         let mut cluster = Cluster::started(5);
-        cluster.is_checked = false;
         let leader = cluster.leader().expect("it was started");
         let others = Vec::from_iter(cluster.nodes.keys().copied().filter(|id| *id != leader));
         let [successor, down, ref behind @ ..] = others[..] else { panic!("there are five") };
-        behind.iter().for_each(|id| cluster.kill(*id));
-        for number in 0..200 {
-            put_revision(&cluster.call(leader, put(&format!("k{number}"), &[7; 1000])));
-        }
-        let damage = |cluster: &mut Cluster| {
-            pass(cluster, Duration::from_secs(1));
-            let files = &mut cluster.nodes.get_mut(&leader).expect("it is a member").files;
-            let snapshot = files.iter_mut().rfind(|(file, _)| matches!(file, File::Checkpoint(_)));
-            snapshot.expect("it has a snapshot").1[10_000] ^= 1;
-        };
-        // The first damage makes the leader write a snapshot of its whole log, which reaches no follower.
-        damage(&mut cluster);
-        let last = cluster.nodes[&leader].replica.as_ref().expect("it runs").status().applied_index;
-        cluster.holds = Box::new(
-            move |_, _, message| matches!(message, Message::Raft(raft::Message::Chunk { chunk, .. }) if chunk.snapshot.index == last),
-        );
-        cluster.start(behind[0]);
-        cluster
-            .wait(|cluster| cluster.nodes[&leader].files.contains_key(&File::Checkpoint(last.0)));
-        cluster.kill(behind[0]);
-        cluster.holds = Box::new(|_, _, _| false);
-        damage(&mut cluster);
+        damage_snapshot_at_last_index(&mut cluster, leader, behind);
 
         cluster.kill(down);
         if is_elected_again {
