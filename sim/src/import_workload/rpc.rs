@@ -319,6 +319,8 @@ pub(super) struct Calls {
     pub(super) importer_requests: u64,
     /// The source's addresses lead to the copy, as after a change of DNS or of a load balancer.
     pub(super) is_redirected: bool,
+    /// Calls of this method, such as `HashKV`, are dropped, so that they time out.
+    pub(super) dropped_method: Option<&'static str>,
     pub(super) coverage: Coverage,
     mail: Mail,
     open: BTreeMap<WireId, Connection>,
@@ -337,6 +339,7 @@ impl Calls {
             alarmed: Vec::new(),
             importer_requests: 0,
             is_redirected: false,
+            dropped_method: None,
             coverage: Coverage::default(),
             mail,
             open,
@@ -359,6 +362,9 @@ impl Calls {
         let (requests, reports) = std::mem::take(&mut *lock(&self.mail));
         for request in requests {
             let Request(route, call, _) = &request;
+            if self.dropped_method.is_some_and(|method| call.target.ends_with(method)) {
+                continue;
+            }
             let is_importer = route.from != CONSOLE;
             self.importer_requests += u64::from(is_importer);
             let odds = self.late_per_mille / if fence_action(call).is_some() { 1 } else { 100 };

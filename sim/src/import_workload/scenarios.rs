@@ -199,19 +199,48 @@ fn a_restored_source_is_not_taken_for_missed_changes() {
     }
 }
 
+/// Writes so many keys that sort first that the import's sample has no room for other old keys.
+async fn fill_sample(world: &mut ImportWorld) -> Verdict {
+    let task = async |dialer: Dialer| {
+        let put = |n| Op::Put(PutRequest { key: format!("a{n}").into(), ..Default::default() });
+        let success = (0..40).map(|n| RequestOp { request: Some(put(n)) }).collect();
+        let request = TxnRequest { success, ..Default::default() };
+        dialer.open(SOURCE).ask::<()>("KV/Txn", request).await
+    };
+    world.repeat("the first keys", task).await
+}
+
+/// Only a comparison of all data finds this difference, so a new connection does not see it at once.
+#[test]
+fn a_copy_that_differs_is_not_followed_again_while_downloads_fail() {
+    run(async |world| {
+        fill_sample(world).await?;
+        omit_a_deletion(world, &["new"]).await?;
+        world.calls.dropped_method = Some("Snapshot");
+        world.act(Act::RestartCopy)?;
+        assert!(world.wait_until(PATIENCE, |it| !it.copy_view().kept.is_empty()).await?);
+        let revision = world.copy_view().revision;
+        for _ in 0..60 {
+            write(world, &["later"], &[]).await?;
+            world.wait(SECOND).await?;
+            assert_eq!(world.copy_view().revision, revision);
+        }
+
+        world.calls.dropped_method = None;
+        assert!(world.wait_until(PATIENCE, |it| it.copy_view().copied > revision).await?);
+        assert_eq!(world.finish().await?, Phase::Finished);
+        assert_eq!(world.copy_view().keys, world.checker.source().keys);
+        assert_eq!(world.copy_view().kept, BTreeSet::from([revision]));
+        Ok(())
+    });
+}
+
 /// After a compaction at the newest revision, the sample has only the first keys, which a backup has too.
 #[test]
 fn a_restored_source_with_the_sampled_keys_is_followed_only_if_it_has_all_keys() {
-    for is_complete in [false, true] {
+    for (is_complete, hangs) in [(false, false), (true, false), (true, true)] {
         run(async |world| {
-            let task = async |dialer: Dialer| {
-                let put =
-                    |n| Op::Put(PutRequest { key: format!("a{n}").into(), ..Default::default() });
-                let success = (0..40).map(|n| RequestOp { request: Some(put(n)) }).collect();
-                let request = TxnRequest { success, ..Default::default() };
-                dialer.open(SOURCE).ask::<()>("KV/Txn", request).await
-            };
-            world.repeat("the first keys", task).await?;
+            fill_sample(world).await?;
             let snapshot = async |it: Dialer| it.open(SOURCE).snapshot().await.ok();
             let mut backup = world.repeat("a backup", snapshot).await?;
             world.deploy_import(world.copy.clone(), world.flags())?;
@@ -231,6 +260,12 @@ fn a_restored_source_with_the_sampled_keys_is_followed_only_if_it_has_all_keys()
             world.deploy_source(SOURCE_ID, Some(&backup))?;
             if !is_complete {
                 write(world, &["other"], &[]).await?;
+            }
+            // A comparison that times out must not delay the next one.
+            if hangs {
+                world.calls.dropped_method = Some("HashKV");
+                world.wait(60 * SECOND).await?;
+                world.calls.dropped_method = None;
             }
             world.wait(PATIENCE).await?;
             let status =

@@ -20,7 +20,7 @@ use super::{Environment, Member, Source, Stop};
 /// separates the later ones.
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_secs(600);
-/// Unless [`has_all_keys`] succeeds, it pauses this many times as long as it took.
+/// After [`has_all_keys`] has answered no, it pauses this many times as long as it took.
 const PAUSE_FACTOR: u32 = 20;
 /// Pages grow from the first size to the second, as long as they stay below [`PAGE_BYTES`].
 const PAGE_KEYS: (usize, usize) = (16, 10_000);
@@ -100,10 +100,13 @@ pub(super) async fn has_all_keys<E: Environment, M: Member>(
         Ok(false) => own.check_keys(source).await,
         outcome => outcome,
     };
-    if !matches!(outcome, Ok(true)) {
+    // A failed request starts no pause. It may have hung for long, and a source that is compacted during the
+    // pause can no longer be compared.
+    let has_all = if matches!(outcome, Err(Stop::Outdated(_))) { false } else { outcome? };
+    if !has_all {
         link.keys_comparison_due = env.now() + env.now().since(began) * PAUSE_FACTOR;
     }
-    if matches!(outcome, Err(Stop::Outdated(_))) { Ok(false) } else { outcome }
+    Ok(has_all)
 }
 
 type Check<'a> = Pin<Box<dyn Future<Output = Result<bool, Stop>> + 'a>>;

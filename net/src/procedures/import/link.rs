@@ -4,6 +4,7 @@
 //! proposing a *step* of the import to the Raft log, and the next job follows.
 
 use quorra_core::plant::Bug;
+use quorra_core::raft::Term;
 use quorra_core::replica::{ImportInspection, ImportNext, ImportReport, JobId};
 use quorra_core::store::live_import::{Observation, Phase, Step};
 use quorra_core::time::{Duration, Instant};
@@ -26,6 +27,8 @@ pub(super) struct Link<'a, E, M> {
     pub(super) names_all_members: bool,
     /// When `comparison::has_all_keys` may read the source again. It is kept across reconnections too.
     pub(super) keys_comparison_due: Instant,
+    /// See [`Self::difference`], with the term in which it was found.
+    difference: Option<(Term, String)>,
 }
 
 impl<'a, E: Environment, M: Member> Link<'a, E, M> {
@@ -37,6 +40,7 @@ impl<'a, E: Environment, M: Member> Link<'a, E, M> {
             report: None,
             names_all_members: false,
             keys_comparison_due: env.now(),
+            difference: None,
         }
     }
 
@@ -62,6 +66,19 @@ impl<'a, E: Environment, M: Member> Link<'a, E, M> {
 
     pub(super) fn phase(&self) -> Phase {
         self.report().progress.phase
+    }
+
+    /// How the copy is known to differ from the source, so that it has to be loaded again.
+    ///
+    /// This is kept across reconnections, or the import would serve the copy again after each failed load. It
+    /// ends with the term, because another leader may have loaded a new snapshot since.
+    pub(super) fn difference(&self) -> Option<&str> {
+        let (term, difference) = self.difference.as_ref()?;
+        (*term == self.report().term).then_some(difference)
+    }
+
+    pub(super) fn set_difference(&mut self, difference: Option<&str>) {
+        self.difference = difference.map(|it| (self.report().term, it.into()));
     }
 
     /// Answers the current job, and waits for the next report. Fails with `Interrupted` if the term changes

@@ -99,17 +99,9 @@ async fn attempt<E: Environment, M: Member>(
         && report.progress.phase != Phase::Finishing;
     let session = async {
         let access = Access::new(&source, link.inspect().await?.users, pace);
-        Session {
-            env,
-            source: &source,
-            link,
-            access,
-            leases: BTreeMap::new(),
-            is_proven: false,
-            differs: false,
-        }
-        .run()
-        .await
+        Session { env, source: &source, link, access, leases: BTreeMap::new(), is_proven: false }
+            .run()
+            .await
     };
     match has_old_fences {
         true => race(session, release_late_fences(&source, fences)).await,
@@ -140,8 +132,6 @@ struct Session<'a, 'l, E: Environment, M> {
     /// Whether this connection's source has supplied the copy, or all of its data was compared with the copy.
     /// A sample proves nothing, because a source that was restored from an older backup has most keys too.
     is_proven: bool,
-    /// The copy is known to differ from the source, and has to be loaded again.
-    differs: bool,
 }
 
 fn damaged(error: impl Display) -> Stop {
@@ -181,8 +171,8 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         }
     }
 
-    /// Fails unless the source continues the history of the copy. Sets `differs` if it does, but the copy has
-    /// missed some of its changes.
+    /// Fails unless the source continues the history of the copy. Sets [`Link::difference`] if it does, but
+    /// the copy has missed some of its changes.
     async fn check_history(&mut self) -> Result<(), Stop> {
         if Bug::UncheckedSource.is_planted() {
             return Ok(());
@@ -205,7 +195,8 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         if lineage == Lineage::Different
             && compared.has_only_missed_changes(self.source, may_be_partial).await?
         {
-            (lineage, is_exact, self.differs) = (Lineage::Same, false, true);
+            (lineage, is_exact) = (Lineage::Same, false);
+            self.link.set_difference(Some("the source's watch has omitted changes"));
         }
         // A restored source is accepted only if it lacks nothing. An empty copy would match a wiped one too.
         let may_have_all = lineage == Lineage::Same
@@ -241,7 +232,9 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         // The old copy may be discarded only if the source has all of its writes. That cannot be assumed in
         // the phase `Loading`: a complete copy returns to that phase only if its hash differed from the
         // source's.
-        let is_continued = self.is_proven && !self.differs && self.link.phase() == Phase::Following;
+        let is_continued = self.is_proven
+            && self.link.difference().is_none()
+            && self.link.phase() == Phase::Following;
         let kept = old_copy::keep(self.env, self.link, is_continued).await?;
         let header = source.header().await?;
         self.env.log(false, &format!("the import loads a snapshot of {}", connection.endpoint()));
@@ -278,7 +271,8 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
             return Err(Stop::Interrupted);
         }
         self.link.step(Step::Reset { origin, revision: feed.base_revision }).await?;
-        (self.is_proven, self.differs) = (true, false);
+        self.is_proven = true;
+        self.link.set_difference(None);
         self.link.step(users.step()).await?;
         self.access.loaded(users);
         self.link.step(self.all_leases()).await?;
@@ -302,7 +296,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         let copied = self.link.inspect().await?.users;
         self.access.loaded(copied);
         self.link.step(Step::Loaded).await?;
-        // An unproven copy stays. So does a proven one with the same revision, because they share one file.
+        // An unproven copy stays. So does a proven one with the same revision, because they may share a file.
         if let Some(revision) = kept.filter(|_| kept != notes.unproven_revision && users.is_some())
         {
             self.env.discard_copy(revision);
@@ -456,8 +450,8 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
 
     /// Keeps copying the source's changes until the operator asks to finish.
     async fn follow(&mut self, changes: &mut Changes<'_, E>) -> Result<(), Stop> {
-        if self.differs {
-            return Err(Stop::Outdated("the source's watch has omitted changes".into()));
+        if let Some(difference) = self.link.difference() {
+            return Err(Stop::Outdated(difference.into()));
         }
         let (mut check_due, mut leases_due) = (self.env.now(), self.env.now());
         let (mut checked_revision, mut is_fenced) = (self.link.report().revision, false);
@@ -465,7 +459,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         while self.link.phase() == Phase::Following {
             if let Some(difference) = comparisons.advance(self.link).await? {
                 self.env.log(true, &format!("the import differs from its source: {difference}"));
-                self.differs = true;
+                self.link.set_difference(Some(&difference));
                 return Err(Stop::Outdated(difference));
             }
             self.is_proven |= comparisons.has_matched;

@@ -30,7 +30,7 @@ pub(super) fn path_of(directory: &Path, revision: i64) -> PathBuf {
 /// But a source that was replaced can have other keys at the same revision, and then both files are needed.
 pub(super) fn keep(checkpoint: &Path, directory: &Path, revision: i64) -> io::Result<PathBuf> {
     let path = path_of(directory, revision);
-    let is_taken = path.try_exists()?;
+    let is_taken = path.is_symlink() || path.try_exists()?;
     if !is_taken || !has_same_keys(&path, checkpoint)? {
         check_count(directory)?;
         if is_taken {
@@ -48,8 +48,8 @@ fn check_count(directory: &Path) -> io::Result<()> {
     }
     if kept >= COPIES_MAX {
         return Err(io::Error::other(format!(
-            "the leader has {kept} files {}/{IMPORT_COPY_PREFIX}*. Move them to another directory, \
-             and keep their names. If the source was not wiped or restored, you can delete them",
+            "the leader has {kept} files {}/{IMPORT_COPY_PREFIX}*. Move them to a new, empty \
+             directory, and keep their names. If the source was not wiped or restored, you can delete them",
             directory.display()
         )));
     }
@@ -62,7 +62,14 @@ fn rename_older(directory: &Path, revision: i64) -> io::Result<()> {
     loop {
         let older = directory.join(format!("{IMPORT_COPY_PREFIX}{revision}-older-{number}.snap"));
         if !older.try_exists()? {
-            return fs::rename(path_of(directory, revision), older);
+            let path = path_of(directory, revision);
+            fs::rename(&path, &older)?;
+            log::warn!(
+                "renamed {} to {}, because it is unreadable, or has other keys than the import's copy",
+                path.display(),
+                older.display()
+            );
+            return Ok(());
         }
         number += 1;
     }
@@ -71,7 +78,7 @@ fn rename_older(directory: &Path, revision: i64) -> io::Result<()> {
 /// Whether `kept` can stand for `checkpoint`. It cannot if it is unreadable.
 fn has_same_keys(kept: &Path, checkpoint: &Path) -> io::Result<bool> {
     let identity = |path: &Path| fs::metadata(path).map(|it| (it.dev(), it.ino()));
-    if identity(kept)? == identity(checkpoint)? {
+    if identity(kept).ok() == Some(identity(checkpoint)?) {
         return Ok(true);
     }
     let wanted = keys_hash(checkpoint)?;
