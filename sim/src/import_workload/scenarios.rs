@@ -226,6 +226,13 @@ fn a_copy_that_differs_is_not_followed_again_while_downloads_fail() {
             assert_eq!(world.copy_view().revision, revision);
         }
 
+        // The outdated copy still serves serializable reads, so it must learn of new permissions.
+        let was_enabled = world.checker.source().access.is_enabled;
+        world.act(Act::SwitchAuth)?;
+        let has_switched = |it: &ImportWorld| it.copy_view().access.is_enabled != was_enabled;
+        assert!(world.wait_until(PATIENCE, has_switched).await?);
+        assert_eq!(world.copy_view().revision, revision);
+
         world.calls.dropped_method = None;
         assert!(world.wait_until(PATIENCE, |it| it.copy_view().copied > revision).await?);
         assert_eq!(world.finish().await?, Phase::Finished);
@@ -238,7 +245,7 @@ fn a_copy_that_differs_is_not_followed_again_while_downloads_fail() {
 /// After a compaction at the newest revision, the sample has only the first keys, which a backup has too.
 #[test]
 fn a_restored_source_with_the_sampled_keys_is_followed_only_if_it_has_all_keys() {
-    for (is_complete, hangs) in [(false, false), (true, false), (true, true)] {
+    for (is_complete, hangs) in [(false, false), (false, true), (true, false), (true, true)] {
         run(async |world| {
             fill_sample(world).await?;
             let snapshot = async |it: Dialer| it.open(SOURCE).snapshot().await.ok();
@@ -261,10 +268,13 @@ fn a_restored_source_with_the_sampled_keys_is_followed_only_if_it_has_all_keys()
             if !is_complete {
                 write(world, &["other"], &[]).await?;
             }
-            // A comparison that times out must not delay the next one.
+            // A comparison that times out must not delay the next one, or hide the restore.
             if hangs {
                 world.calls.dropped_method = Some("HashKV");
                 world.wait(60 * SECOND).await?;
+                if !is_complete {
+                    world.outgrow_copy(true).await?;
+                }
                 world.calls.dropped_method = None;
             }
             world.wait(PATIENCE).await?;
@@ -278,4 +288,42 @@ fn a_restored_source_with_the_sampled_keys_is_followed_only_if_it_has_all_keys()
             Ok(())
         });
     }
+}
+
+/// The first restore lacks a key at a compacted revision, as if the source's watch had omitted its deletion.
+#[test]
+fn an_import_keeps_its_copy_if_a_wrong_restore_is_followed_by_a_complete_one() {
+    run(async |world| {
+        let snapshot = async |it: Dialer| it.open(SOURCE).snapshot().await.ok();
+        let older = world.repeat("a backup", snapshot).await?;
+        world.deploy_import(world.copy.clone(), world.flags())?;
+        world.await_phase(Phase::Following).await?;
+        write(world, &["lost"], &[]).await?;
+        write(world, &["last"], &[]).await?;
+        let revision = world.checker.source().revision;
+        compact_at(world, revision).await?;
+        let complete = world.repeat("a backup", snapshot).await?;
+        world.wait(5 * SECOND).await?;
+        let keys = world.copy_view().keys.clone();
+
+        world.checker.is_source_gone = true;
+        for (backup, is_complete) in [(older, false), (complete, true)] {
+            world.separate(10 * SECOND);
+            world.remove(world.source.clone());
+            world.deploy_source(SOURCE_ID, Some(&backup))?;
+            if !is_complete {
+                write(world, &["other"], &[]).await?;
+                write(world, &["last"], &[]).await?;
+                compact_at(world, revision).await?;
+            }
+            world.wait(PATIENCE).await?;
+            let status =
+                world.repeat("the status", async |it| command(&it, COPY, "status").await).await?;
+            assert_eq!(status.problem.is_empty(), is_complete, "{status:?}");
+            assert_eq!(world.copy_view().keys, keys);
+        }
+        assert_eq!(world.copy_view().kept, BTreeSet::new());
+        assert_eq!(unproven_revision(world).await?, None);
+        Ok(())
+    });
 }

@@ -106,6 +106,16 @@ impl<'a, E: Environment> Access<'a, E> {
         Ok(self.replace(users))
     }
 
+    /// Reads everything but the passwords. Returns the users if they have changed.
+    ///
+    /// This precedes the load of a snapshot, so it cancels a running download, whose passwords are older.
+    pub(super) async fn list(&mut self) -> Result<Option<Users>, Stop> {
+        self.download = None;
+        let (is_enabled, _) = self.source.auth_status().await?;
+        let users = self.listed_on(&self.users, is_enabled).await?;
+        Ok(self.replace(users))
+    }
+
     async fn listed_on(&self, users: &Users, is_enabled: bool) -> Result<Users, Stop> {
         let listing = self.source.listing(is_enabled).await?;
         users

@@ -150,6 +150,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
     async fn run(mut self) -> Result<(), Stop> {
         let mut changes = match self.link.phase() {
             Phase::Loading => self.load().await?,
+            Phase::Following if self.link.difference().is_some() => self.load().await?,
             Phase::Following | Phase::Finishing => {
                 // Open the watch before the check. It ends if another cluster replaces the source, so all its
                 // events come from the cluster that was checked.
@@ -188,6 +189,8 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         }
         let is_replaced = seen.is_replaced
             || seen.rules_out(revision, self.source.read_status().await?.raft_index);
+        // Record it before the next requests, which may fail until the source has grown.
+        self.link.record(|seen| seen.is_replaced = is_replaced).await?;
         let compared = Sample { revision: copied, keys: &sample };
         let (mut lineage, mut is_exact) = compared.compare(self.source).await?;
         // A copy that rejects a change returns to the phase `Loading`, possibly in the middle of a revision.
@@ -204,7 +207,12 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
             && !sample.is_empty()
             && self.link.phase() != Phase::Loading;
         let has_all = is_replaced && may_have_all && has_all_keys(self.source, self.link).await?;
-        self.is_proven |= has_all;
+        if has_all {
+            self.is_proven = true;
+            self.link.set_difference(None);
+            // Otherwise the next check would take the new Raft log for another restore.
+            self.record_position().await?;
+        }
         let is_replaced = lineage == Lineage::Different || is_replaced && !has_all;
         self.link.record(|seen| seen.is_replaced = is_replaced).await?;
         let finding = match lineage {
@@ -225,10 +233,24 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         self.link.record(|seen| (seen.raft_index, seen.revision) = position).await
     }
 
+    /// Updates the users of an outdated copy. It serves serializable reads until a new snapshot replaces it,
+    /// and downloads may fail for a long time.
+    async fn list_users(&mut self) -> Result<(), Stop> {
+        if let Some(users) = self.access.list().await? {
+            // A source that was wiped just now would disable authentication on the copy.
+            self.check_history().await?;
+            self.link.step(users.step()).await?;
+        }
+        self.link.record(|seen| seen.are_users_unknown = false).await
+    }
+
     /// Replaces the keys with a snapshot of the source, and returns the watch that continues it.
     async fn load(&mut self) -> Result<Changes<'a, E>, Stop> {
         let (source, connection) = (self.source, self.source.connection());
         self.check_history().await?;
+        if self.link.phase() == Phase::Following {
+            self.list_users().await?;
+        }
         // The old copy may be discarded only if the source has all of its writes. That cannot be assumed in
         // the phase `Loading`: a complete copy returns to that phase only if its hash differed from the
         // source's.
