@@ -226,11 +226,18 @@ fn a_copy_that_differs_is_not_followed_again_while_downloads_fail() {
             assert_eq!(world.copy_view().revision, revision);
         }
 
-        // The outdated copy still serves serializable reads, so it must learn of new permissions.
-        let was_enabled = world.checker.source().access.is_enabled;
-        world.act(Act::SwitchAuth)?;
-        let has_switched = |it: &ImportWorld| it.copy_view().access.is_enabled != was_enabled;
-        assert!(world.wait_until(PATIENCE, has_switched).await?);
+        // The outdated copy still serves serializable reads, so it must learn of new permissions. It does not
+        // wait for the download to time out.
+        for _ in 0..4 {
+            let was_enabled = world.checker.source().access.is_enabled;
+            world.act(Act::SwitchAuth)?;
+            let has_switched = |it: &ImportWorld| it.copy_view().access.is_enabled != was_enabled;
+            assert!(world.wait_until(4 * SECOND, has_switched).await?);
+            world.wait(SECOND / 2).await?;
+            let status =
+                world.repeat("the status", async |it| command(&it, COPY, "status").await).await?;
+            assert_ne!(status.problem, "");
+        }
         assert_eq!(world.copy_view().revision, revision);
 
         world.calls.dropped_method = None;
@@ -307,6 +314,7 @@ fn an_import_keeps_its_copy_if_a_wrong_restore_is_followed_by_a_complete_one() {
         let keys = world.copy_view().keys.clone();
 
         world.checker.is_source_gone = true;
+        world.calls.dropped_method = Some("Snapshot");
         for (backup, is_complete) in [(older, false), (complete, true)] {
             world.separate(10 * SECOND);
             world.remove(world.source.clone());

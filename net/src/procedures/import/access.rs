@@ -79,6 +79,17 @@ impl<'a, E: Environment> Access<'a, E> {
 
     /// Reads what has changed, without waiting for a download. Returns the users if they have changed.
     pub(super) async fn follow(&mut self) -> Result<Option<Users>, Stop> {
+        self.read_changes(true).await
+    }
+
+    /// Like [`Self::follow`], for use while the caller downloads a snapshot itself. It cancels a running
+    /// download, whose passwords are older than that snapshot's.
+    pub(super) async fn follow_without_passwords(&mut self) -> Result<Option<Users>, Stop> {
+        self.download = None;
+        self.read_changes(false).await
+    }
+
+    async fn read_changes(&mut self, may_download: bool) -> Result<Option<Users>, Stop> {
         let env = self.source.env();
         let downloaded = self.take_download().await;
         let is_recent = |at| env.now() < at + LISTING_INTERVAL;
@@ -95,7 +106,8 @@ impl<'a, E: Environment> Access<'a, E> {
             users = self.listed_on(&users, is_enabled).await?;
             self.listed = Some((status, env.now()));
         }
-        if lacks_passwords(&users, revision)
+        if may_download
+            && lacks_passwords(&users, revision)
             && self.download.is_none()
             && self.pace.due <= env.now()
         {
@@ -103,16 +115,6 @@ impl<'a, E: Environment> Access<'a, E> {
             self.pace.due = env.now() + pause;
             self.download = Some((Box::pin(self.source.connection().users()), env.now()));
         }
-        Ok(self.replace(users))
-    }
-
-    /// Reads everything but the passwords. Returns the users if they have changed.
-    ///
-    /// This precedes the load of a snapshot, so it cancels a running download, whose passwords are older.
-    pub(super) async fn list(&mut self) -> Result<Option<Users>, Stop> {
-        self.download = None;
-        let (is_enabled, _) = self.source.auth_status().await?;
-        let users = self.listed_on(&self.users, is_enabled).await?;
         Ok(self.replace(users))
     }
 

@@ -7,8 +7,11 @@
 //! that attempt fails, the source is *released*: the alarm is disarmed. A *step* is a command of the import
 //! in this cluster's Raft log.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+use std::future::poll_fn;
+use std::task::Poll;
 
 use quorra_core::limits::ENTRY_BYTES_MAX;
 use quorra_core::plant::Bug;
@@ -22,7 +25,7 @@ use quorra_core::time::Duration;
 use super::access::{Access, DownloadPace};
 use super::changes::Changes;
 use super::comparison::{Comparisons, Fingerprint, has_all_keys};
-use super::concurrency::{both, race};
+use super::concurrency::{both, race, within};
 use super::endpoints::Endpoints;
 use super::lineage::Sample;
 use super::link::Link;
@@ -148,6 +151,10 @@ fn gone_back(revision: i64, report: &ImportReport) -> Stop {
 
 impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
     async fn run(mut self) -> Result<(), Stop> {
+        // The check clears the difference if the source has been restored since, with all of the copy's keys.
+        if self.link.difference().is_some() {
+            self.check_history().await?;
+        }
         let mut changes = match self.link.phase() {
             Phase::Loading => self.load().await?,
             Phase::Following if self.link.difference().is_some() => self.load().await?,
@@ -233,24 +240,54 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         self.link.record(|seen| (seen.raft_index, seen.revision) = position).await
     }
 
-    /// Updates the users of an outdated copy. It serves serializable reads until a new snapshot replaces it,
-    /// and downloads may fail for a long time.
-    async fn list_users(&mut self) -> Result<(), Stop> {
-        if let Some(users) = self.access.list().await? {
+    /// Updates the users of an outdated copy, which serves serializable reads until a snapshot replaces it.
+    async fn update_users(&mut self) -> Result<(), Stop> {
+        if self.link.phase() != Phase::Following {
+            return Ok(());
+        }
+        let users = match self.access.follow_without_passwords().await {
+            // A download can delay other requests until they time out. That must not end the load.
+            Err(Stop::Failed(_)) => return Ok(()),
+            outcome => outcome?,
+        };
+        if let Some(users) = users {
             // A source that was wiped just now would disable authentication on the copy.
             self.check_history().await?;
+            // A step clears the problem, but the copy is still outdated.
+            let problem = self.link.report().progress.problem.clone();
             self.link.step(users.step()).await?;
+            self.link.problem(&problem).await?;
         }
         self.link.record(|seen| seen.are_users_unknown = false).await
+    }
+
+    /// Downloads a snapshot of the source. That can take minutes, so the users are updated meanwhile.
+    async fn download(&mut self) -> Result<<E::Connection as Connection>::Snapshot, Stop> {
+        let (env, source, has_ended) = (self.env, self.source, Cell::new(false));
+        // Wrap the result in `Ok`. Otherwise an error would make `both` drop `updating` in the middle of a
+        // request to the local member.
+        let downloading = async {
+            let snapshot = source.connection().snapshot().await;
+            has_ended.set(true);
+            Ok(snapshot)
+        };
+        let updating = async {
+            // This needs no waker, because `both` polls `updating` right after `downloading`.
+            let end = || poll_fn(|_| if has_ended.get() { Poll::Ready(()) } else { Poll::Pending });
+            while within(env, INTERVAL, end()).await.is_none() {
+                self.update_users().await?;
+            }
+            Ok::<_, Stop>(())
+        };
+        let (snapshot, ()) = both(downloading, updating).await?;
+        snapshot.map_err(|error| error.describe("download the source's snapshot"))
     }
 
     /// Replaces the keys with a snapshot of the source, and returns the watch that continues it.
     async fn load(&mut self) -> Result<Changes<'a, E>, Stop> {
         let (source, connection) = (self.source, self.source.connection());
         self.check_history().await?;
-        if self.link.phase() == Phase::Following {
-            self.list_users().await?;
-        }
+        self.update_users().await?;
         // The old copy may be discarded only if the source has all of its writes. That cannot be assumed in
         // the phase `Loading`: a complete copy returns to that phase only if its hash differed from the
         // source's.
@@ -274,9 +311,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
             warning: notes.encode(),
         };
         let changes = Changes::open(source, header.revision + 1).await?;
-        let snapshot = connection.snapshot().await;
-        let snapshot =
-            snapshot.map_err(|error| error.describe("download the source's snapshot"))?;
+        let snapshot = self.download().await?;
         let bolt = Bolt::open(&snapshot).map_err(damaged)?;
         let mut feed = Feed::new(&bolt).map_err(damaged)?;
         let users = Users::of_snapshot(&bolt).map_err(damaged)?;
