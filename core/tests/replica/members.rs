@@ -251,7 +251,7 @@ fn a_forced_start_asks_no_user() {
     cluster.wait(|cluster| cluster.leader() == Some(last));
 }
 
-/// A removed member keeps running, even after a restart, until a peer confirms its removal.
+/// A removed member keeps running, even after a restart, until a voter confirms its removal.
 ///
 /// Otherwise the survivor of two might never learn that the change is committed, and wait for its vote
 /// forever.
@@ -261,15 +261,18 @@ fn a_removed_member_goes_when_it_is_told_so() {
     pass(&mut cluster, Duration::from_secs(6));
     let leader = cluster.leader().expect("it was started");
     let survivor = *cluster.nodes.keys().find(|id| **id != leader).expect("two members");
-    assert_eq!(change(&mut cluster, leader, Change::Remove(leader)), Ok(1));
+    assert_eq!(change(&mut cluster, leader, newcomer(true)), Ok(3));
+    assert_eq!(change(&mut cluster, leader, Change::Remove(leader)), Ok(2));
     let is_told = |cluster: &Cluster| cluster.nodes[&leader].stopped == Some(StopReason::Removed);
     cluster.wait(is_told);
     cluster.wait(|cluster| cluster.leader() == Some(survivor));
     put_revision(&cluster.call(survivor, put("alone", b"1")));
     cluster.kill(survivor);
     cluster.start(leader);
+    // A learner's report does not show that the survivor knows of the removal.
+    cluster.input(leader, Input::Removed(MemberId(9)));
     pass(&mut cluster, Duration::from_secs(20));
-    let removed = cluster.nodes[&leader].replica.as_ref().expect("nobody has told it");
+    let removed = cluster.nodes[&leader].replica.as_ref().expect("no voter has told it");
     assert_eq!((removed.status().leader, removed.status().role), (None, raft::RoleName::Follower));
     cluster.start(survivor);
     cluster.wait(is_told);

@@ -8,6 +8,8 @@ use crate::raft::RoleName;
 use crate::replica::{
     Effect, Effects, Failure, LeaderReason, Options, Replica, Response, StopReason,
 };
+use crate::store::command::Body;
+use crate::store::membership::Change;
 use crate::time::{Duration, Instant};
 
 /// How long a member that is shutting down tries to transfer leadership.
@@ -84,10 +86,21 @@ impl Replica {
     pub(crate) fn on_removed(&mut self, by: MemberId, effects: &mut Effects) {
         if self.machine.state().configuration().is_voter(by) {
             self.farewells.heard_from.insert(by);
+        } else if self.membership().members.contains_key(&by) && self.has_own_removal() {
+            // A learner can know that the removal is committed while the voters do not, and still need this
+            // member's vote.
+            return;
         }
         self.farewells.since.get_or_insert(self.now.monotonic);
         self.farewells.last = self.now.monotonic;
         self.advance_removal(effects);
+    }
+
+    /// Whether this member's state or log has its removal.
+    fn has_own_removal(&self) -> bool {
+        let is_removal =
+            |body| matches!(body, Body::Membership(Change::Remove(id)) if id == self.member);
+        self.membership().removed.contains(&self.member) || self.unapplied().any(is_removal)
     }
 
     /// Stops a removed member once the others no longer need its vote.
