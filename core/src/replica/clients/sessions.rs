@@ -23,6 +23,9 @@ const TOKENS_MAX: usize = 100_000;
 const BEARERS_MAX: usize = 4_096;
 /// How long a JWT is cached before it is verified again, since its signing key may have been retired.
 const BEARER_TIME: Duration = Duration::from_secs(60);
+/// How long the user of an expired JWT stays known. Requests that are still running need it for their audit
+/// records.
+const EXPIRED_NAME_TIME: Duration = Duration::from_secs(60);
 /// The most requests that may wait for the verification of a JWT.
 const READING_MAX: usize = 4_096;
 
@@ -94,10 +97,10 @@ impl Sessions {
 
     /// The cached claims of a JWT, unless they have expired.
     pub(crate) fn bearer(&mut self, now: WallTime, token: &str) -> Option<&Bearer> {
-        if self.bearers.get(token).is_some_and(|bearer| bearer.end <= now) {
+        if self.bearers.get(token).is_some_and(|bearer| bearer.end + EXPIRED_NAME_TIME <= now) {
             self.bearers.remove(token);
         }
-        self.bearers.get(token)
+        self.bearers.get(token).filter(|bearer| bearer.end > now)
     }
 
     /// Makes a request wait for a verification job. Returns the request if too many are waiting.
@@ -127,9 +130,9 @@ impl Sessions {
         Some(reading)
     }
 
-    /// Evicts the expired JWTs, or else the one that expires first.
+    /// Evicts the JWTs that are no longer needed, or else the one that expires first.
     fn forget_bearer(&mut self, now: WallTime) {
-        self.bearers.retain(|_, bearer| bearer.end > now);
+        self.bearers.retain(|_, bearer| bearer.end + EXPIRED_NAME_TIME > now);
         if self.bearers.len() < BEARERS_MAX {
             return;
         }
@@ -302,5 +305,8 @@ mod tests {
         assert!(sessions.on_read(WallTime(0), JobId(1), Some(&bearer)).is_some());
         assert!(sessions.bearer(WallTime(59_000_000_000), "t").is_some());
         assert!(sessions.bearer(WallTime(60_000_000_000), "t").is_none());
+        assert_eq!(sessions.user_of("t"), Some("u"), "a running request still needs the name");
+        assert!(sessions.bearer(WallTime(120_000_000_000), "t").is_none());
+        assert_eq!(sessions.user_of("t"), None);
     }
 }
