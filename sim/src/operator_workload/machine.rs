@@ -86,10 +86,8 @@ impl OperatorWorld {
 
     /// Stops the service, and gives the machine an empty disk.
     pub(crate) fn wipe(&mut self, at: usize) -> Verdict {
-        if self.services[at].is_neighbor {
-            // It may have paused a member that has started since the last check.
-            self.check_availability_now()?;
-        }
+        // It may have paused a member that has started since the last check.
+        self.check_availability_now()?;
         self.disable(at);
         self.forget_directory(at, self.fleet.machines[at].disk.platter())?;
         self.fleet.wipe(at);
