@@ -26,7 +26,8 @@ const FAREWELL_TIMEOUTS: u32 = 5;
 /// member certainly would (etcd-io/etcd#10563). So a removed member keeps responding, even after a restart,
 /// until a majority of the other voters report its removal. After a long absence its member list may be
 /// outdated, so it also accepts fewer reports after some time without a leader. Without any report it keeps
-/// running, which is harmless: it cannot campaign, and no member waits for it.
+/// running, which is harmless: it cannot campaign, and no member waits for it. Once it has its own removal,
+/// it ignores the members that it lists as learners, even if they have been promoted since.
 ///
 /// A peer that reports the removal while this member has a leader has started its own cluster
 /// (`--force-new-cluster`). If this member had a leader before the first report, its cluster was never lost,

@@ -65,7 +65,7 @@ impl<'a, E: Environment> Access<'a, E> {
         Self { source, users, listed: None, download: None, pace }
     }
 
-    /// The cluster's users have been replaced with those of a snapshot.
+    /// Continues from these users, which the cluster has now.
     pub(super) fn loaded(&mut self, users: Users) {
         (self.users, self.listed) = (users, None);
     }

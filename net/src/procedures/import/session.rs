@@ -245,14 +245,24 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         if self.link.phase() != Phase::Following {
             return Ok(());
         }
-        let users = match self.access.follow_without_passwords().await {
-            // A download can delay other requests until they time out. That must not end the load.
-            Err(Stop::Failed(_)) => return Ok(()),
+        let reading = async {
+            let users = self.access.follow_without_passwords().await?;
+            // A source that was wiped just now would disable authentication on the copy.
+            if users.is_some() {
+                self.check_history().await?;
+            }
+            Ok(users)
+        };
+        let users = match reading.await {
+            // A download can delay other requests until they time out. That must not end the load, which
+            // checks the history again after the download.
+            Err(Stop::Failed(_)) => {
+                self.access.loaded(self.link.inspect().await?.users);
+                return Ok(());
+            }
             outcome => outcome?,
         };
         if let Some(users) = users {
-            // A source that was wiped just now would disable authentication on the copy.
-            self.check_history().await?;
             // A step clears the problem, but the copy is still outdated.
             let problem = self.link.report().progress.problem.clone();
             self.link.step(users.step()).await?;
