@@ -168,10 +168,12 @@ impl OperatorWorld {
             self.require_writes().await?;
             // A member that restarts without the cluster key refuses unlisted peers for 15 seconds.
             self.wait_until(20 * SECOND, |world| !world.has_member_without_key()).await?;
+            // There is no member list during a leadership transfer.
+            let Some((leader, _)) = self.leader() else { continue };
             let listed = self.listed();
             let is_healthy = |it: &&Listed| it.is_running && !it.is_learner;
             if !listed.iter().filter(is_healthy).any(|it| self.wanted.contains(&it.at)) {
-                self.wanted = self.leader().map(|(at, _)| at).into_iter().collect();
+                self.wanted = vec![leader];
             }
             let (staying, unwanted): (Vec<Listed>, Vec<Listed>) =
                 listed.iter().partition(|it| self.wanted.contains(&it.at));
