@@ -9,6 +9,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Poll, Waker};
 use std::time::Duration;
@@ -98,11 +99,14 @@ pub(super) fn no_answer(text: &str) -> CallError {
     CallError { code: None, text: text.into() }
 }
 
+#[derive(Default)]
 struct Route {
     from: usize,
     to: usize,
     wire: OnceLock<WireId>,
     reached: OnceLock<Deployment>,
+    /// A snapshot download hangs on this connection, and all later calls wait behind it.
+    is_blocked: AtomicBool,
 }
 
 struct Request(Arc<Route>, Call, Stream);
@@ -123,7 +127,7 @@ impl Dialer {
 
     /// A connection to machine `to`. The first call opens it, and it does not reconnect if it breaks.
     pub(super) fn open(&self, to: usize) -> Channel {
-        let route = Route { from: self.place, to, wire: OnceLock::new(), reached: OnceLock::new() };
+        let route = Route { from: self.place, to, ..Route::default() };
         Channel {
             route: Arc::new(route),
             mail: self.mail.clone(),
@@ -319,7 +323,8 @@ pub(super) struct Calls {
     pub(super) importer_requests: u64,
     /// The source's addresses lead to the copy, as after a change of DNS or of a load balancer.
     pub(super) is_redirected: bool,
-    /// Calls of this method, such as `HashKV`, are dropped, so that they time out.
+    /// Calls of this method, such as `HashKV`, are dropped, so that they time out. A dropped `Snapshot` also
+    /// blocks its connection, as a download does on a slow link.
     pub(super) dropped_method: Option<&'static str>,
     pub(super) coverage: Coverage,
     mail: Mail,
@@ -363,6 +368,10 @@ impl Calls {
         for request in requests {
             let Request(route, call, _) = &request;
             if self.dropped_method.is_some_and(|method| call.target.ends_with(method)) {
+                route.is_blocked.fetch_or(call.target.ends_with("/Snapshot"), Ordering::Relaxed);
+                continue;
+            }
+            if route.is_blocked.load(Ordering::Relaxed) {
                 continue;
             }
             let is_importer = route.from != CONSOLE;

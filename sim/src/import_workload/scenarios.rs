@@ -227,7 +227,7 @@ fn a_copy_that_differs_is_not_followed_again_while_downloads_fail() {
         }
 
         // The outdated copy still serves serializable reads, so it must learn of new permissions. It does not
-        // wait for the download to time out.
+        // wait for the download, which blocks its connection, to time out.
         for _ in 0..4 {
             let was_enabled = world.checker.source().access.is_enabled;
             world.act(Act::SwitchAuth)?;

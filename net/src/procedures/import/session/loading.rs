@@ -12,11 +12,12 @@ use quorra_core::store::live_import::{Origin, Phase, Step, Users};
 
 use super::history::gone_back;
 use super::{INTERVAL, REVOKED_TTL, Session};
+use crate::procedures::import::access::DownloadPace;
 use crate::procedures::import::changes::Changes;
 use crate::procedures::import::concurrency::{both, within};
 use crate::procedures::import::endpoints::Endpoints;
 use crate::procedures::import::notes::SourceNotes;
-use crate::procedures::import::{Connection, Environment, Member, Stop, old_copy};
+use crate::procedures::import::{Connection, Environment, Member, Source, Stop, old_copy};
 
 fn damaged(error: impl Display) -> Stop {
     Stop::Failed(format!("cannot read the source's snapshot: {error}"))
@@ -25,33 +26,35 @@ fn damaged(error: impl Display) -> Stop {
 impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
     /// Updates the users of an outdated copy, which serves serializable reads until a snapshot replaces it.
     async fn update_users(&mut self) -> Result<(), Stop> {
-        if self.link.phase() != Phase::Following {
+        if self.link.phase() == Phase::Loading {
             return Ok(());
         }
-        let reading = async {
-            let users = self.access.follow_without_passwords().await?;
+        if let Some(users) = self.access.follow_without_passwords().await? {
             // A source that was wiped just now would disable authentication on the copy.
-            if users.is_some() {
-                self.check_history().await?;
-            }
-            Ok(users)
-        };
-        let users = match reading.await {
-            // A download can delay other requests until they time out. That must not end the load, which
-            // checks the history again after the download.
-            Err(Stop::Failed(_)) => {
-                self.access.loaded(self.link.inspect().await?.users);
-                return Ok(());
-            }
-            outcome => outcome?,
-        };
-        if let Some(users) = users {
+            self.check_history().await?;
             // A step clears the problem, but the copy is still outdated.
             let problem = self.link.report().progress.problem.clone();
             self.link.step(users.step()).await?;
             self.link.problem(&problem).await?;
         }
         self.link.record(|seen| seen.are_users_unknown = false).await
+    }
+
+    /// Keeps updating the users over a new connection, until `pause` returns false.
+    ///
+    /// On a slow link, requests on the download's own connection would wait behind its data. The new one may
+    /// lead to another cluster, so it gets its own session, which checks the source as any session does.
+    async fn follow_users(&mut self, pause: &impl AsyncFn() -> bool) -> Result<(), Stop> {
+        let source = Source::open(self.env, Some(self.link.report())).await?;
+        // This session downloads nothing, so it needs no earlier pace.
+        let mut pace = DownloadPace::new(self.env.now());
+        let mut session = Session::new(&source, self.link, &mut pace).await?;
+        loop {
+            session.update_users().await?;
+            if !pause().await {
+                return Ok(());
+            }
+        }
     }
 
     /// Downloads a snapshot of the source. That can take minutes, so the users are updated meanwhile.
@@ -64,11 +67,17 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
             has_ended.set(true);
             Ok(snapshot)
         };
+        // This needs no waker, because `both` polls `updating` right after `downloading`.
+        let end = || poll_fn(|_| if has_ended.get() { Poll::Ready(()) } else { Poll::Pending });
+        // Waits, and returns whether the download still runs.
+        let pause = async || within(env, INTERVAL, end()).await.is_none();
         let updating = async {
-            // This needs no waker, because `both` polls `updating` right after `downloading`.
-            let end = || poll_fn(|_| if has_ended.get() { Poll::Ready(()) } else { Poll::Pending });
-            while within(env, INTERVAL, end()).await.is_none() {
-                self.update_users().await?;
+            while self.link.phase() != Phase::Loading && pause().await {
+                match self.follow_users(&pause).await {
+                    // A failure of the other connection must not end the download. It is opened again.
+                    Err(Stop::Failed(_)) => {}
+                    outcome => outcome?,
+                }
             }
             Ok::<_, Stop>(())
         };

@@ -94,12 +94,7 @@ async fn attempt<E: Environment, M: Member>(
     let has_old_fences = report.watch.is_some()
         && report.progress.attempts > 0
         && report.progress.phase != Phase::Finishing;
-    let session = async {
-        let access = Access::new(&source, link.inspect().await?.users, pace);
-        Session { env, source: &source, link, access, leases: BTreeMap::new(), is_proven: false }
-            .run()
-            .await
-    };
+    let session = async { Session::new(&source, link, pace).await?.run().await };
     match has_old_fences {
         true => race(session, release_late_fences(&source, fences)).await,
         false => session.await,
@@ -131,7 +126,23 @@ struct Session<'a, 'l, E: Environment, M> {
     is_proven: bool,
 }
 
-impl<E: Environment, M: Member> Session<'_, '_, E, M> {
+impl<'a, 'l, E: Environment, M: Member> Session<'a, 'l, E, M> {
+    async fn new(
+        source: &'a Source<'a, E>,
+        link: &'a mut Link<'l, E, M>,
+        pace: &'a mut DownloadPace,
+    ) -> Result<Self, Stop> {
+        let access = Access::new(source, link.inspect().await?.users, pace);
+        Ok(Self {
+            env: source.env(),
+            source,
+            link,
+            access,
+            leases: BTreeMap::new(),
+            is_proven: false,
+        })
+    }
+
     async fn run(mut self) -> Result<(), Stop> {
         // The check clears the difference if the source has been restored since, with all of the copy's keys.
         if self.link.difference().is_some() {
