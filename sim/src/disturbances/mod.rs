@@ -26,8 +26,8 @@ pub(crate) enum Scope {
     Own,
     /// The member, a recent leader, or enough voters that the rest have no quorum.
     Service,
-    /// The member itself, any member in its member list, or its leader. The leader may be missing from the
-    /// list if it was removed and is still transferring leadership.
+    /// The member itself, any member in its member list, or a recent leader. A removed leader is missing from
+    /// the list, but may still be transferring leadership, or its response may still be under way.
     Listed,
     /// Any machine, also one of another cluster.
     Any,
@@ -184,7 +184,10 @@ fn is_met<W: World>(
                 {
                     all.records.keys().any(|at| is_hit(*at))
                 }
-                Scope::Listed => listed.iter().map(|(at, _)| *at).chain(leader).any(is_hit),
+                Scope::Listed => {
+                    let leaders = all.records.keys().copied().filter(|at| has_led(*at));
+                    listed.iter().map(|(at, _)| *at).chain(leader).chain(leaders).any(is_hit)
+                }
                 Scope::Any => all.records.keys().any(|at| is_hit(*at)),
             }
     })

@@ -127,6 +127,10 @@ fn add_environment(stage: &Stage<'_>, seat: usize, member: &Seat<'_>, causes: &m
     let is_unaware = (causes.has(Cause::Pause) || causes.has(Cause::SlowDisk))
         && was_full.is_some_and(|until| stage.disturbances.surveyed_at <= until + SECOND);
     causes.add_if(Cause::FullDisk, disk.full || is_unaware);
+    // A paused member reads a report of its memory use only when it resumes.
+    let was_short = stage.disturbances.last(Cause::MemoryLimit, seat);
+    let is_unread = was_short.is_some_and(|until| stage.disturbances.surveyed_at <= until);
+    causes.add_if(Cause::MemoryLimit, causes.has(Cause::Pause) && is_unread);
     causes.add_if(Cause::FailingDisk, disk.failing || disk.unreadable);
     causes.add_if(Cause::Damage, disk.forgetful || member.disk.is_damaged());
     causes.add_if(Cause::WrongClock, member.clock.is_wrong(stage.now));

@@ -303,6 +303,10 @@ impl HostWorld {
         self.dismiss(before);
         self.react()?;
         self.run_until(|world| world.fleet.now >= deadline || world.unsettled().is_empty())?;
+        // A delayed request may have added an old voter meanwhile.
+        if let Some(seat) = self.refused_old_voter().filter(|_| !self.unsettled().is_empty()) {
+            return self.upgrade_and_settle(seat, phase);
+        }
         require(self.unsettled().is_empty(), || format!("{phase}, and later: {}", self.unsettled()))
     }
 
