@@ -3,6 +3,7 @@
 //! The driver is the task that reads from the source (the cluster being imported) on behalf of a member of
 //! the new cluster. The member sends it jobs, which report the import's state, and gets the next step back.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,7 +21,8 @@ use quorra_net::proto::{
 };
 
 use super::SOURCE;
-use super::rpc::{Channel, Dialer, Inbox, Report, Stream, decode};
+use super::rpc::{Channel, Dialer, Inbox, Report, Stream, decode, no_answer};
+use crate::chance::nanos;
 use crate::tasks::{self, Node};
 
 /// The server's keepalive pings close a silent connection to the source within this time. Pings are not simulated,
@@ -38,6 +40,9 @@ pub(super) struct Flags {
     pub(super) is_source_old: bool,
     /// The revision whose deletions the source omits from watches, as etcd 3.4 can after a compaction.
     pub(super) omitted_deletions: Option<i64>,
+    /// How long a download of passwords takes. Meanwhile, other calls on its connection wait behind it, as on
+    /// a slow link.
+    pub(super) download_time: Duration,
 }
 
 /// Starts the driver, and returns the queue for its jobs.
@@ -93,8 +98,15 @@ impl Environment for Client {
     async fn connect(&self, index: usize) -> Result<SourceMember, CallError> {
         let mut channel = self.dialer.open(SOURCE + index);
         channel.has_password = self.flags.has_password;
-        let Flags { is_source_old: is_old, omitted_deletions, .. } = self.flags;
-        Ok(SourceMember { channel, at: SOURCE + index, is_old, omitted_deletions })
+        let Flags { is_source_old: is_old, omitted_deletions, download_time, .. } = self.flags;
+        Ok(SourceMember {
+            channel,
+            at: SOURCE + index,
+            is_old,
+            omitted_deletions,
+            download_time,
+            busy_until: Cell::new(0),
+        })
     }
 
     fn keep_copy(&self, checkpoint: disk::File, revision: i64) -> Result<String, String> {
@@ -116,6 +128,13 @@ struct SourceMember {
     at: usize,
     is_old: bool,
     omitted_deletions: Option<i64>,
+    download_time: Duration,
+    /// When the last download of passwords ends.
+    busy_until: Cell<u64>,
+}
+
+fn time_until(end: u64) -> Duration {
+    Duration::from_nanos(end.saturating_sub(tasks::now()))
 }
 
 fn without_checksum(file: Bytes) -> Bytes {
@@ -142,7 +161,13 @@ impl Connection for SourceMember {
                 text: "unknown method".into(),
             });
         }
-        let limit = limit.min(KEEPALIVE_LIMIT);
+        let (limit, delay) = (limit.min(KEEPALIVE_LIMIT), time_until(self.busy_until.get()));
+        if !delay.is_zero() {
+            madsim::time::sleep(delay.min(limit)).await;
+        }
+        if delay > limit {
+            return Err(no_answer("timed out"));
+        }
         let mut message = self.channel.unary(method, &request.encode_to_vec(), limit).await?;
         if self.is_old && method.ends_with("/Alarm") {
             message = AlarmResponse { header: None, ..decode(message) }.encode_to_vec().into();
@@ -161,8 +186,12 @@ impl Connection for SourceMember {
     }
 
     fn users(&self) -> impl Future<Output = Result<Users, CallError>> + 'static {
-        let download = self.channel.snapshot();
-        async {
+        let (download, end) = (self.channel.snapshot(), tasks::now() + nanos(self.download_time));
+        self.busy_until.set(end);
+        async move {
+            if tasks::now() < end {
+                madsim::time::sleep(time_until(end)).await;
+            }
             let file = without_checksum(download.await?);
             let users = Bolt::open(&file).and_then(|bolt| Users::of_snapshot(&bolt));
             Ok(users.expect("a member sends valid snapshots"))

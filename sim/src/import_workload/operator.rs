@@ -6,6 +6,7 @@
 //! (the "switch").
 
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
@@ -68,6 +69,7 @@ impl ImportWorld {
             has_password: true,
             is_source_old: self.is_source_old,
             omitted_deletions: self.checker.omitted_deletions,
+            download_time: Duration::ZERO,
         }
     }
 
@@ -346,7 +348,7 @@ async fn switch_auth(channel: &Channel, enables: bool) -> Option<()> {
 }
 
 /// Adds a user and a role of the same name, unless they exist.
-async fn add_user(channel: &Channel, name: &str, password: &str) -> Option<()> {
+pub(super) async fn add_user(channel: &Channel, name: &str, password: &str) -> Option<()> {
     let user =
         AuthUserAddRequest { name: name.into(), password: password.into(), ..Default::default() };
     channel.ask::<()>("Auth/UserAdd", user).await;

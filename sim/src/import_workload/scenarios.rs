@@ -7,7 +7,8 @@ use quorra_core::store::live_import::Phase;
 use quorra_net::proto::{RequestOpKind as Op, *};
 
 use super::clients::{LOCK, TTL_MAX};
-use super::operator::{Act, PATIENCE, SOURCE_ID, command};
+use super::importer::Flags;
+use super::operator::{Act, PATIENCE, SOURCE_ID, add_user, command};
 use super::rpc::Dialer;
 use super::{COPY, ImportWorld, MILLISECOND, SECOND, SOURCE};
 use crate::case::Case;
@@ -245,6 +246,31 @@ fn a_copy_that_differs_is_not_followed_again_while_downloads_fail() {
         assert_eq!(world.finish().await?, Phase::Finished);
         assert_eq!(world.copy_view().keys, world.checker.source().keys);
         assert_eq!(world.copy_view().kept, BTreeSet::from([revision]));
+        Ok(())
+    });
+}
+
+/// Other requests time out behind the download, which makes the import connect again.
+#[test]
+fn a_new_password_arrives_although_its_download_blocks_the_connection() {
+    run(async |world| {
+        let add = async |it: Dialer| add_user(&it.open(SOURCE), "ann", "old").await;
+        world.repeat("a new user", add).await?;
+        let download_time = std::time::Duration::from_secs(20);
+        world.deploy_import(world.copy.clone(), Flags { download_time, ..world.flags() })?;
+        world.await_phase(Phase::Following).await?;
+        // The blocked connection also delays the detection of changes.
+        world.trouble(120 * SECOND);
+        let old = world.copy_view().passwords.clone();
+        let change = async |it: Dialer| {
+            let (name, password) = ("ann".into(), "new".into());
+            let request = AuthUserChangePasswordRequest { name, password, ..Default::default() };
+            it.open(SOURCE).ask::<()>("Auth/UserChangePassword", request).await
+        };
+        world.repeat("a new password", change).await?;
+        assert!(world.wait_until(90 * SECOND, |it| it.copy_view().passwords != old).await?);
+        assert_eq!(world.copy_view().passwords, world.checker.source().passwords);
+        assert_eq!(world.finish().await?, Phase::Finished);
         Ok(())
     });
 }

@@ -4,46 +4,19 @@
 //! to list them and when to download a snapshot. To finish, the import *fences* the source: it raises a
 //! CORRUPT alarm there, so that writes fail.
 
-use std::pin::Pin;
-
 use quorra_core::plant::Bug;
 use quorra_core::store::live_import::Users;
 use quorra_core::time::{Duration, Instant};
 
-use super::concurrency::within;
+use super::passwords::PasswordDownloads;
 use super::{CallError, Connection, Environment, Source, Stop};
 
 /// The least time between two downloads.
 const DOWNLOAD_PAUSE: Duration = Duration::from_secs(10);
 /// The least time between two downloads from etcd 3.4, which gives no sign that a password has changed.
 const BLIND_DOWNLOAD_PAUSE: Duration = Duration::from_secs(30);
-/// The pause after a download is also at least this many times as long as downloads take.
-const PAUSE_FACTOR: u32 = 20;
 /// How often the users of etcd 3.4 are listed. It has no auth revision to ask for.
 const LISTING_INTERVAL: Duration = Duration::from_secs(2);
-
-type Download<'a> = Pin<Box<dyn Future<Output = Result<Users, CallError>> + 'a>>;
-
-/// When the next download may begin. It is kept across reconnections, so that failures do not cause more
-/// downloads.
-pub(super) struct DownloadPace {
-    due: Instant,
-    last_duration: Duration,
-}
-
-impl DownloadPace {
-    pub(super) fn new(now: Instant) -> Self {
-        Self { due: now, last_duration: Duration::ZERO }
-    }
-
-    /// Bases the pause on the shorter of the last two downloads. Otherwise a stall on either side would delay
-    /// the next download by `PAUSE_FACTOR` times the stall, and an old password would stay valid that long.
-    fn on_end(&mut self, began: Instant, now: Instant) {
-        let duration = now.since(began);
-        let shorter = duration.min(std::mem::replace(&mut self.last_duration, duration));
-        self.due = self.due.max(now + shorter.saturating_mul(PAUSE_FACTOR));
-    }
-}
 
 pub(super) struct Access<'a, E: Environment> {
     source: &'a Source<'a, E>,
@@ -51,9 +24,7 @@ pub(super) struct Access<'a, E: Environment> {
     users: Users,
     /// The source's auth status before the last listing, and when that was.
     listed: Option<((bool, Option<u64>), Instant)>,
-    /// The running download and its start time.
-    download: Option<(Download<'a>, Instant)>,
-    pace: &'a mut DownloadPace,
+    downloads: &'a mut PasswordDownloads,
 }
 
 fn failed(error: &CallError) -> Stop {
@@ -61,8 +32,12 @@ fn failed(error: &CallError) -> Stop {
 }
 
 impl<'a, E: Environment> Access<'a, E> {
-    pub(super) fn new(source: &'a Source<'a, E>, users: Users, pace: &'a mut DownloadPace) -> Self {
-        Self { source, users, listed: None, download: None, pace }
+    pub(super) fn new(
+        source: &'a Source<'a, E>,
+        users: Users,
+        downloads: &'a mut PasswordDownloads,
+    ) -> Self {
+        Self { source, users, listed: None, downloads }
     }
 
     /// Continues from these users, which the cluster has now.
@@ -82,10 +57,13 @@ impl<'a, E: Environment> Access<'a, E> {
         self.read_changes(true).await
     }
 
-    /// Like [`Self::follow`], for use while the caller downloads a snapshot itself. It cancels a running
-    /// download, whose passwords are older than that snapshot's.
+    /// Cancels a running download, because the caller is about to load a newer snapshot.
+    pub(super) fn cancel_download(&mut self) {
+        self.downloads.cancel();
+    }
+
+    /// Like [`Self::follow`], but begins no download.
     pub(super) async fn follow_without_passwords(&mut self) -> Result<Option<Users>, Stop> {
-        self.download = None;
         self.read_changes(false).await
     }
 
@@ -106,14 +84,9 @@ impl<'a, E: Environment> Access<'a, E> {
             users = self.listed_on(&users, is_enabled).await?;
             self.listed = Some((status, env.now()));
         }
-        if may_download
-            && lacks_passwords(&users, revision)
-            && self.download.is_none()
-            && self.pace.due <= env.now()
-        {
+        if may_download && lacks_passwords(&users, revision) {
             let pause = if revision.is_some() { DOWNLOAD_PAUSE } else { BLIND_DOWNLOAD_PAUSE };
-            self.pace.due = env.now() + pause;
-            self.download = Some((Box::pin(self.source.connection().users()), env.now()));
+            self.downloads.begin_if_due(self.source, pause);
         }
         Ok(self.replace(users))
     }
@@ -126,10 +99,8 @@ impl<'a, E: Environment> Access<'a, E> {
     }
 
     async fn take_download(&mut self) -> Option<Users> {
-        let (env, (download, began)) = (self.source.env(), self.download.as_mut()?);
-        let outcome = within(env, Duration::ZERO, download).await?;
-        self.pace.on_end(*began, env.now());
-        self.download = None;
+        let env = self.source.env();
+        let outcome = self.downloads.take(env).await?;
         outcome.inspect_err(|error| env.log(true, &failed(error).into_reason())).ok()
     }
 
@@ -138,7 +109,7 @@ impl<'a, E: Environment> Access<'a, E> {
     /// Calling this before the fence avoids a download while the source is fenced. etcd 3.4 needs that
     /// download anyway, so the early call does nothing there.
     pub(super) async fn complete(&mut self, is_fenced: bool) -> Result<Option<Users>, Stop> {
-        self.download = None;
+        self.downloads.cancel();
         let (is_enabled, revision) = self.source.auth_status().await?;
         if revision.is_none() && !is_fenced {
             return Ok(None);
@@ -158,21 +129,4 @@ impl<'a, E: Environment> Access<'a, E> {
 /// Whether a password may have changed since the last snapshot.
 fn lacks_passwords(users: &Users, revision: Option<u64>) -> bool {
     revision.map_or_else(|| users.has_users(), |revision| !users.are_from_revision(revision))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_downloads_that_are_slow_twice_in_a_row_lengthen_the_pause() {
-        let mut pace = DownloadPace::new(Instant(0));
-        let pauses = [600, 1, 600, 1, 5, 6].map(|seconds| {
-            let began = pace.due;
-            let end = began + Duration::from_secs(seconds);
-            pace.on_end(began, end);
-            pace.due.since(end)
-        });
-        assert_eq!(pauses, [0, 20, 20, 20, 20, 100].map(Duration::from_secs));
-    }
 }

@@ -16,7 +16,7 @@
 //! | `endpoints` | compares `--import-from` with the members' client URLs |
 //! | `notes` | what later leaders need to know about the source |
 //! | `old_copy` | keeps the copy that a new snapshot replaces |
-//! | `access` | makes users and roles follow |
+//! | `access`, `passwords` | make users, roles and passwords follow |
 //! | `watch` | checks the fence and the leases after `finish` and `abort` |
 //! | `source`, `changes` | the requests to the source |
 //! | `link` | the turns with the member |
@@ -42,6 +42,7 @@ mod lineage;
 mod link;
 mod notes;
 mod old_copy;
+mod passwords;
 mod session;
 mod source;
 mod watch;
@@ -183,11 +184,15 @@ impl From<String> for Stop {
 /// Runs until the member stops.
 pub async fn run(env: &impl Environment, member: impl Member) {
     let mut link = Link::new(env, member);
-    let mut pace = access::DownloadPace::new(env.now());
+    let mut downloads = passwords::PasswordDownloads::new(env.now());
     while link.await_job().await {
-        let _interrupted = match link.phase() {
+        let outcome = match link.phase() {
             Phase::Finished | Phase::Aborted => watch::run(env, &mut link).await,
-            _ => session::run(env, &mut link, &mut pace).await,
+            _ => session::run(env, &mut link, &mut downloads).await,
         };
+        // After an interruption, another leader may copy newer passwords.
+        if outcome.is_err() || link.phase() != Phase::Following {
+            downloads.cancel();
+        }
     }
 }

@@ -12,11 +12,11 @@ use quorra_core::store::live_import::{Origin, Phase, Step, Users};
 
 use super::history::gone_back;
 use super::{INTERVAL, REVOKED_TTL, Session};
-use crate::procedures::import::access::DownloadPace;
 use crate::procedures::import::changes::Changes;
 use crate::procedures::import::concurrency::{both, within};
 use crate::procedures::import::endpoints::Endpoints;
 use crate::procedures::import::notes::SourceNotes;
+use crate::procedures::import::passwords::PasswordDownloads;
 use crate::procedures::import::{Connection, Environment, Member, Source, Stop, old_copy};
 
 fn damaged(error: impl Display) -> Stop {
@@ -46,9 +46,9 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
     /// lead to another cluster, so it gets its own session, which checks the source as any session does.
     async fn follow_users(&mut self, pause: &impl AsyncFn() -> bool) -> Result<(), Stop> {
         let source = Source::open(self.env, Some(self.link.report())).await?;
-        // This session downloads nothing, so it needs no earlier pace.
-        let mut pace = DownloadPace::new(self.env.now());
-        let mut session = Session::new(&source, self.link, &mut pace).await?;
+        // This session downloads no passwords, so it needs no record of earlier downloads.
+        let mut downloads = PasswordDownloads::new(self.env.now());
+        let mut session = Session::new(&source, self.link, &mut downloads).await?;
         loop {
             session.update_users().await?;
             if !pause().await {
@@ -88,6 +88,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
     /// Replaces the keys with a snapshot of the source, and returns the watch that continues it.
     pub(super) async fn load(&mut self) -> Result<Changes<'a, E>, Stop> {
         let (source, connection) = (self.source, self.source.connection());
+        self.access.cancel_download();
         self.check_history().await?;
         self.update_users().await?;
         // The old copy may be discarded only if the source has all of its writes. That cannot be assumed in

@@ -20,11 +20,12 @@ use quorra_core::store::v3::{LeaseId, Pair};
 use quorra_core::time::Duration;
 
 use self::history::gone_back;
-use super::access::{Access, DownloadPace};
+use super::access::Access;
 use super::changes::Changes;
 use super::comparison::Comparisons;
 use super::concurrency::race;
 use super::link::Link;
+use super::passwords::PasswordDownloads;
 use super::{Environment, Member, Source, Stop, TIMEOUT};
 
 /// How long the source's events are awaited before the phase is looked at again.
@@ -43,9 +44,9 @@ const OTHER_FENCE: &str = "the source has another CORRUPT alarm, so it is damage
 pub(super) async fn run<E: Environment, M: Member>(
     env: &E,
     link: &mut Link<'_, E, M>,
-    pace: &mut DownloadPace,
+    downloads: &mut PasswordDownloads,
 ) -> Result<(), Stop> {
-    let stop = match attempt(env, link, pace).await {
+    let stop = match attempt(env, link, downloads).await {
         outcome @ (Ok(()) | Err(Stop::Interrupted)) => return outcome,
         Err(stop) => stop,
     };
@@ -74,7 +75,7 @@ pub(super) async fn run<E: Environment, M: Member>(
 async fn attempt<E: Environment, M: Member>(
     env: &E,
     link: &mut Link<'_, E, M>,
-    pace: &mut DownloadPace,
+    downloads: &mut PasswordDownloads,
 ) -> Result<(), Stop> {
     let source = match Source::open(env, Some(link.report())).await {
         // A fenced source fails its health checks, so a load balancer stops routing to it. The fence must
@@ -94,7 +95,7 @@ async fn attempt<E: Environment, M: Member>(
     let has_old_fences = report.watch.is_some()
         && report.progress.attempts > 0
         && report.progress.phase != Phase::Finishing;
-    let session = async { Session::new(&source, link, pace).await?.run().await };
+    let session = async { Session::new(&source, link, downloads).await?.run().await };
     match has_old_fences {
         true => race(session, release_late_fences(&source, fences)).await,
         false => session.await,
@@ -130,9 +131,9 @@ impl<'a, 'l, E: Environment, M: Member> Session<'a, 'l, E, M> {
     async fn new(
         source: &'a Source<'a, E>,
         link: &'a mut Link<'l, E, M>,
-        pace: &'a mut DownloadPace,
+        downloads: &'a mut PasswordDownloads,
     ) -> Result<Self, Stop> {
-        let access = Access::new(source, link.inspect().await?.users, pace);
+        let access = Access::new(source, link.inspect().await?.users, downloads);
         Ok(Self {
             env: source.env(),
             source,
