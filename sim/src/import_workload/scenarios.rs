@@ -250,6 +250,22 @@ fn a_copy_that_differs_is_not_followed_again_while_downloads_fail() {
     });
 }
 
+/// The import tries to open a second connection for the users, but does not need it.
+#[test]
+fn a_reload_completes_while_new_connections_lead_to_another_cluster() {
+    run(async |world| {
+        omit_a_deletion(world, &["new"]).await?;
+        world.calls.is_redirected = true;
+        let is_same = |it: &ImportWorld| it.copy_view().keys == it.checker.source().keys;
+        // The next comparison finds the difference.
+        assert!(world.wait_until(660 * SECOND, is_same).await?);
+        world.await_phase(Phase::Following).await?;
+        world.calls.is_redirected = false;
+        assert_eq!(world.finish().await?, Phase::Finished);
+        Ok(())
+    });
+}
+
 /// Other requests time out behind the download, which makes the import connect again.
 #[test]
 fn a_new_password_arrives_although_its_download_blocks_the_connection() {

@@ -54,7 +54,7 @@ impl<'a, E: Environment> Access<'a, E> {
 
     /// Reads what has changed, without waiting for a download. Returns the users if they have changed.
     pub(super) async fn follow(&mut self) -> Result<Option<Users>, Stop> {
-        self.read_changes(true).await
+        self.read_changes(self.source, true).await
     }
 
     /// Cancels a running download, because the caller is about to load a newer snapshot.
@@ -62,40 +62,40 @@ impl<'a, E: Environment> Access<'a, E> {
         self.downloads.cancel();
     }
 
-    /// Like [`Self::follow`], but begins no download.
-    pub(super) async fn follow_without_passwords(&mut self) -> Result<Option<Users>, Stop> {
-        self.read_changes(false).await
+    /// Like [`Self::follow`], but begins no download, and can use another connection to the same cluster.
+    pub(super) async fn follow_without_passwords(
+        &mut self,
+        source: &Source<'_, E>,
+    ) -> Result<Option<Users>, Stop> {
+        self.read_changes(source, false).await
     }
 
-    async fn read_changes(&mut self, may_download: bool) -> Result<Option<Users>, Stop> {
-        let env = self.source.env();
+    async fn read_changes(
+        &mut self,
+        source: &Source<'_, E>,
+        may_download: bool,
+    ) -> Result<Option<Users>, Stop> {
+        let env = source.env();
         let downloaded = self.take_download().await;
         let is_recent = |at| env.now() < at + LISTING_INTERVAL;
         let listed = self.listed.filter(|_| downloaded.is_none());
         if listed.is_some_and(|((_, revision), at)| revision.is_none() && is_recent(at)) {
             return Ok(None);
         }
-        let (is_enabled, revision) = self.source.auth_status().await?;
+        let (is_enabled, revision) = source.auth_status().await?;
         let mut users = downloaded.unwrap_or_else(|| self.users.clone());
         let status = (is_enabled || Bug::MissedAuthEnable.is_planted(), revision);
         // List the users again after a download too: the snapshot may contain one that has been deleted
         // since.
         if revision.is_none() || listed.is_none_or(|(known, _)| known != status) {
-            users = self.listed_on(&users, is_enabled).await?;
+            users = listed_on(source, &users, is_enabled).await?;
             self.listed = Some((status, env.now()));
         }
         if may_download && lacks_passwords(&users, revision) {
             let pause = if revision.is_some() { DOWNLOAD_PAUSE } else { BLIND_DOWNLOAD_PAUSE };
-            self.downloads.begin_if_due(self.source, pause);
+            self.downloads.begin_if_due(source, pause);
         }
         Ok(self.replace(users))
-    }
-
-    async fn listed_on(&self, users: &Users, is_enabled: bool) -> Result<Users, Stop> {
-        let listing = self.source.listing(is_enabled).await?;
-        users
-            .following(&listing)
-            .map_err(|rule| format!("cannot copy the source's users: {rule}").into())
     }
 
     async fn take_download(&mut self) -> Option<Users> {
@@ -117,13 +117,25 @@ impl<'a, E: Environment> Access<'a, E> {
         let mut users = self.users.clone();
         let is_same = revision.is_some_and(|it| users.are_from_revision(it));
         if !is_same || users.is_enabled() != is_enabled && !Bug::MissedAuthEnable.is_planted() {
-            users = self.listed_on(&users, is_enabled).await?;
+            users = listed_on(self.source, &users, is_enabled).await?;
         }
         if lacks_passwords(&users, revision) {
             users = self.source.connection().users().await.map_err(|error| failed(&error))?;
         }
         Ok(self.replace(users))
     }
+}
+
+/// These users with the changes that the source lists.
+async fn listed_on(
+    source: &Source<'_, impl Environment>,
+    users: &Users,
+    is_enabled: bool,
+) -> Result<Users, Stop> {
+    let listing = source.listing(is_enabled).await?;
+    users
+        .following(&listing)
+        .map_err(|rule| format!("cannot copy the source's users: {rule}").into())
 }
 
 /// Whether a password may have changed since the last snapshot.

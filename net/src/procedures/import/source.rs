@@ -135,6 +135,17 @@ impl<'a, E: Environment> Source<'a, E> {
         Err(failure)
     }
 
+    /// Opens another connection to the same cluster. None if that fails, or reaches another cluster.
+    ///
+    /// A wiped or restored cluster can have the same ID. So the new connection's revision must lie between
+    /// those that this one reads just before and after it.
+    pub(super) async fn open_second(&self, report: &ImportReport) -> Option<Self> {
+        let second = Self::open(self.env, Some(report)).await.ok()?;
+        let revision = async |source: &Self| source.header().await.ok().map(|it| it.revision);
+        let (before, between) = (revision(self).await?, revision(&second).await?);
+        (before..=revision(self).await?).contains(&between).then_some(second)
+    }
+
     /// Bypasses a load balancer in `--import-from` by logging in at a URL that a source member advertises.
     ///
     /// From this host such a URL may lead to another cluster, so it is used only if it lists the current

@@ -8,7 +8,7 @@ use quorra_core::store::live_import::{Lineage, Phase};
 use super::Session;
 use crate::procedures::import::comparison::has_all_keys;
 use crate::procedures::import::lineage::Sample;
-use crate::procedures::import::{Environment, Member, Stop, old_copy};
+use crate::procedures::import::{Environment, Member, Source, Stop, old_copy};
 
 pub(super) fn gone_back(revision: i64, report: &ImportReport) -> Stop {
     Stop::Failed(format!(
@@ -70,6 +70,15 @@ impl<E: Environment, M: Member> Session<'_, '_, E, M> {
         };
         let advice = old_copy::advice(self.link.report());
         Err(Stop::Failed(format!("the source {finding} revision {copied}. {advice}")))
+    }
+
+    /// Fails if the source is behind the copy. Otherwise returns its revision.
+    pub(super) async fn check_revision(&self, source: &Source<'_, E>) -> Result<i64, Stop> {
+        let revision = source.header().await?.revision;
+        match revision < self.link.report().revision {
+            true => Err(gone_back(revision, self.link.report())),
+            false => Ok(revision),
+        }
     }
 
     /// Records the source's Raft index and revision. A restore begins a new Raft log, so they reveal a later

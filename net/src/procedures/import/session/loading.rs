@@ -16,8 +16,9 @@ use crate::procedures::import::changes::Changes;
 use crate::procedures::import::concurrency::{both, within};
 use crate::procedures::import::endpoints::Endpoints;
 use crate::procedures::import::notes::SourceNotes;
-use crate::procedures::import::passwords::PasswordDownloads;
 use crate::procedures::import::{Connection, Environment, Member, Source, Stop, old_copy};
+
+const USERS_DELAYED: &str = "the import uses the last known users and roles during its download";
 
 fn damaged(error: impl Display) -> Stop {
     Stop::Failed(format!("cannot read the source's snapshot: {error}"))
@@ -25,13 +26,16 @@ fn damaged(error: impl Display) -> Stop {
 
 impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
     /// Updates the users of an outdated copy, which serves serializable reads until a snapshot replaces it.
-    async fn update_users(&mut self) -> Result<(), Stop> {
+    async fn update_users(&mut self, source: &Source<'_, E>) -> Result<(), Stop> {
         if self.link.phase() == Phase::Loading {
             return Ok(());
         }
-        if let Some(users) = self.access.follow_without_passwords().await? {
+        if let Some(users) = self.access.follow_without_passwords(source).await? {
             // A source that was wiped just now would disable authentication on the copy.
-            self.check_history().await?;
+            if let Err(stop) = self.check_revision(source).await {
+                self.access.loaded(self.link.inspect().await?.users);
+                return Err(stop);
+            }
             // A step clears the problem, but the copy is still outdated.
             let problem = self.link.report().progress.problem.clone();
             self.link.step(users.step()).await?;
@@ -40,26 +44,28 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         self.link.record(|seen| seen.are_users_unknown = false).await
     }
 
-    /// Keeps updating the users over a new connection, until `pause` returns false.
-    ///
-    /// On a slow link, requests on the download's own connection would wait behind its data. The new one may
-    /// lead to another cluster, so it gets its own session, which checks the source as any session does.
-    async fn follow_users(&mut self, pause: &impl AsyncFn() -> bool) -> Result<(), Stop> {
-        let source = Source::open(self.env, Some(self.link.report())).await?;
-        // This session downloads no passwords, so it needs no record of earlier downloads.
-        let mut downloads = PasswordDownloads::new(self.env.now());
-        let mut session = Session::new(&source, self.link, &mut downloads).await?;
-        loop {
-            session.update_users().await?;
-            if !pause().await {
-                return Ok(());
-            }
+    /// Like [`Self::update_users`], but prefers the second connection. Only the session's own connection can
+    /// prove a failure of the source.
+    async fn update_users_during_download(
+        &mut self,
+        second: Option<&Source<'_, E>>,
+    ) -> Result<(), Stop> {
+        if let Some(second) = second
+            && let outcome @ (Ok(()) | Err(Stop::Interrupted)) = self.update_users(second).await
+        {
+            return outcome;
         }
+        self.update_users(self.source).await
     }
 
     /// Downloads a snapshot of the source. That can take minutes, so the users are updated meanwhile.
     async fn download(&mut self) -> Result<<E::Connection as Connection>::Snapshot, Stop> {
         let (env, source, has_ended) = (self.env, self.source, Cell::new(false));
+        // On a slow link, requests on the download's connection wait behind its data.
+        let second = match self.link.phase() {
+            Phase::Loading => None,
+            _ => source.open_second(self.link.report()).await,
+        };
         // Wrap the result in `Ok`. Otherwise an error would make `both` drop `updating` in the middle of a
         // request to the local member.
         let downloading = async {
@@ -67,15 +73,18 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
             has_ended.set(true);
             Ok(snapshot)
         };
-        // This needs no waker, because `both` polls `updating` right after `downloading`.
-        let end = || poll_fn(|_| if has_ended.get() { Poll::Ready(()) } else { Poll::Pending });
-        // Waits, and returns whether the download still runs.
-        let pause = async || within(env, INTERVAL, end()).await.is_none();
         let updating = async {
-            while self.link.phase() != Phase::Loading && pause().await {
-                match self.follow_users(&pause).await {
-                    // A failure of the other connection must not end the download. It is opened again.
-                    Err(Stop::Failed(_)) => {}
+            // This needs no waker, because `both` polls `updating` right after `downloading`.
+            let end = || poll_fn(|_| if has_ended.get() { Poll::Ready(()) } else { Poll::Pending });
+            let mut has_warned = false;
+            while within(env, INTERVAL, end()).await.is_none() {
+                match self.update_users_during_download(second.as_ref()).await {
+                    // A timeout must not end the load, which checks the source again after the download.
+                    Err(Stop::Failed(_)) if has_warned => {}
+                    Err(Stop::Failed(reason)) => {
+                        env.log(true, &format!("{USERS_DELAYED}: {reason}"));
+                        has_warned = true;
+                    }
                     outcome => outcome?,
                 }
             }
@@ -90,7 +99,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         let (source, connection) = (self.source, self.source.connection());
         self.access.cancel_download();
         self.check_history().await?;
-        self.update_users().await?;
+        self.update_users(source).await?;
         // The old copy may be discarded only if the source has all of its writes. That cannot be assumed in
         // the phase `Loading`: a complete copy returns to that phase only if its hash differed from the
         // source's.

@@ -19,7 +19,6 @@ use quorra_core::store::live_import::{Fences, Phase, Step, Users};
 use quorra_core::store::v3::{LeaseId, Pair};
 use quorra_core::time::Duration;
 
-use self::history::gone_back;
 use super::access::Access;
 use super::changes::Changes;
 use super::comparison::Comparisons;
@@ -95,7 +94,12 @@ async fn attempt<E: Environment, M: Member>(
     let has_old_fences = report.watch.is_some()
         && report.progress.attempts > 0
         && report.progress.phase != Phase::Finishing;
-    let session = async { Session::new(&source, link, downloads).await?.run().await };
+    let session = async {
+        let access = Access::new(&source, link.inspect().await?.users, downloads);
+        Session { env, source: &source, link, access, leases: BTreeMap::new(), is_proven: false }
+            .run()
+            .await
+    };
     match has_old_fences {
         true => race(session, release_late_fences(&source, fences)).await,
         false => session.await,
@@ -127,23 +131,7 @@ struct Session<'a, 'l, E: Environment, M> {
     is_proven: bool,
 }
 
-impl<'a, 'l, E: Environment, M: Member> Session<'a, 'l, E, M> {
-    async fn new(
-        source: &'a Source<'a, E>,
-        link: &'a mut Link<'l, E, M>,
-        downloads: &'a mut PasswordDownloads,
-    ) -> Result<Self, Stop> {
-        let access = Access::new(source, link.inspect().await?.users, downloads);
-        Ok(Self {
-            env: source.env(),
-            source,
-            link,
-            access,
-            leases: BTreeMap::new(),
-            is_proven: false,
-        })
-    }
-
+impl<E: Environment, M: Member> Session<'_, '_, E, M> {
     async fn run(mut self) -> Result<(), Stop> {
         // The check clears the difference if the source has been restored since, with all of the copy's keys.
         if self.link.difference().is_some() {
@@ -214,10 +202,7 @@ impl<'a, 'l, E: Environment, M: Member> Session<'a, 'l, E, M> {
     /// Copies everything that the source has acknowledged until now. Fails if the
     /// source has been replaced since the session began.
     async fn catch_up(&mut self, changes: &mut Changes<'_, E>) -> Result<(), Stop> {
-        let revision = self.source.header().await?.revision;
-        if revision < self.link.report().revision {
-            return Err(gone_back(revision, self.link.report()));
-        }
+        let revision = self.check_revision(self.source).await?;
         self.copy(changes, Duration::ZERO).await?;
         self.copy_until(changes, revision).await
     }
