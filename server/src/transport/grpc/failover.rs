@@ -183,6 +183,8 @@ impl Failover {
     /// could reach a different server.
     pub(crate) fn stop_reconnecting(&self) {
         self.state.is_final.store(true, Ordering::Relaxed);
+        // A later timeout must not be blamed on an attempt from before this connection worked.
+        lock(&self.state.reason).clear();
     }
 
     /// The same client with connections of its own.
@@ -563,5 +565,30 @@ impl Failover {
             }
             sleep(PAUSE).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timeout_on_a_final_connection_does_not_repeat_an_earlier_failure() {
+        let limit = Duration::from_secs(1);
+        let dialer = Dialer {
+            tls: None,
+            timeout: limit,
+            keepalive_time: limit,
+            keepalive_timeout: limit,
+            message_bytes_max: 1,
+        };
+        let (request_bytes_max, user, debug) = (1, None, false);
+        let settings = Settings { dialer, command_timeout: limit, request_bytes_max, user, debug };
+        let endpoint = Endpoint::parse("127.0.0.1:2379", "http").expect("it is valid");
+        let client = Failover::new(vec![endpoint], settings, None);
+        client.note(0, "connection refused");
+        assert!(matches!(client.deadline(), CallError::Deadline(it) if it.ends_with("refused")));
+        client.stop_reconnecting();
+        assert!(matches!(client.deadline(), CallError::Deadline(it) if it.is_empty()));
     }
 }
