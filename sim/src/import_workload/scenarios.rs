@@ -266,7 +266,7 @@ fn a_reload_completes_while_new_connections_lead_to_another_cluster() {
     });
 }
 
-/// Other requests time out behind the download, which makes the import connect again.
+/// Other requests on that connection would time out, and end the session with its download.
 #[test]
 fn a_new_password_arrives_although_its_download_blocks_the_connection() {
     run(async |world| {
@@ -275,8 +275,6 @@ fn a_new_password_arrives_although_its_download_blocks_the_connection() {
         let download_time = std::time::Duration::from_secs(20);
         world.deploy_import(world.copy.clone(), Flags { download_time, ..world.flags() })?;
         world.await_phase(Phase::Following).await?;
-        // The blocked connection also delays the detection of changes.
-        world.trouble(120 * SECOND);
         let old = world.copy_view().passwords.clone();
         let change = async |it: Dialer| {
             let (name, password) = ("ann".into(), "new".into());
@@ -284,7 +282,7 @@ fn a_new_password_arrives_although_its_download_blocks_the_connection() {
             it.open(SOURCE).ask::<()>("Auth/UserChangePassword", request).await
         };
         world.repeat("a new password", change).await?;
-        assert!(world.wait_until(90 * SECOND, |it| it.copy_view().passwords != old).await?);
+        assert!(world.wait_until(60 * SECOND, |it| it.copy_view().passwords != old).await?);
         assert_eq!(world.copy_view().passwords, world.checker.source().passwords);
         assert_eq!(world.finish().await?, Phase::Finished);
         Ok(())

@@ -4,19 +4,47 @@
 //! to list them and when to download a snapshot. To finish, the import *fences* the source: it raises a
 //! CORRUPT alarm there, so that writes fail.
 
+use std::pin::Pin;
+
 use quorra_core::plant::Bug;
+use quorra_core::replica::ImportReport;
 use quorra_core::store::live_import::Users;
 use quorra_core::time::{Duration, Instant};
 
-use super::passwords::PasswordDownloads;
+use super::concurrency::within;
 use super::{CallError, Connection, Environment, Source, Stop};
 
 /// The least time between two downloads.
 const DOWNLOAD_PAUSE: Duration = Duration::from_secs(10);
 /// The least time between two downloads from etcd 3.4, which gives no sign that a password has changed.
 const BLIND_DOWNLOAD_PAUSE: Duration = Duration::from_secs(30);
+/// The pause after a download is also at least this many times as long as downloads take.
+const PAUSE_FACTOR: u32 = 20;
 /// How often the users of etcd 3.4 are listed. It has no auth revision to ask for.
 const LISTING_INTERVAL: Duration = Duration::from_secs(2);
+
+type Download<'a> = Pin<Box<dyn Future<Output = Result<Users, CallError>> + 'a>>;
+
+/// When the next download may begin. It is kept across reconnections, so that failures do not cause more
+/// downloads.
+pub(super) struct DownloadPace {
+    due: Instant,
+    last_duration: Duration,
+}
+
+impl DownloadPace {
+    pub(super) fn new(now: Instant) -> Self {
+        Self { due: now, last_duration: Duration::ZERO }
+    }
+
+    /// Bases the pause on the shorter of the last two downloads. Otherwise a stall on either side would delay
+    /// the next download by `PAUSE_FACTOR` times the stall, and an old password would stay valid that long.
+    fn on_end(&mut self, began: Instant, now: Instant) {
+        let duration = now.since(began);
+        let shorter = duration.min(std::mem::replace(&mut self.last_duration, duration));
+        self.due = self.due.max(now + shorter.saturating_mul(PAUSE_FACTOR));
+    }
+}
 
 pub(super) struct Access<'a, E: Environment> {
     source: &'a Source<'a, E>,
@@ -24,7 +52,9 @@ pub(super) struct Access<'a, E: Environment> {
     users: Users,
     /// The source's auth status before the last listing, and when that was.
     listed: Option<((bool, Option<u64>), Instant)>,
-    downloads: &'a mut PasswordDownloads,
+    /// The running download and its start time.
+    download: Option<(Download<'a>, Instant)>,
+    pace: &'a mut DownloadPace,
 }
 
 fn failed(error: &CallError) -> Stop {
@@ -32,12 +62,8 @@ fn failed(error: &CallError) -> Stop {
 }
 
 impl<'a, E: Environment> Access<'a, E> {
-    pub(super) fn new(
-        source: &'a Source<'a, E>,
-        users: Users,
-        downloads: &'a mut PasswordDownloads,
-    ) -> Self {
-        Self { source, users, listed: None, downloads }
+    pub(super) fn new(source: &'a Source<'a, E>, users: Users, pace: &'a mut DownloadPace) -> Self {
+        Self { source, users, listed: None, download: None, pace }
     }
 
     /// Continues from these users, which the cluster has now.
@@ -53,27 +79,25 @@ impl<'a, E: Environment> Access<'a, E> {
     }
 
     /// Reads what has changed, without waiting for a download. Returns the users if they have changed.
-    pub(super) async fn follow(&mut self) -> Result<Option<Users>, Stop> {
-        self.read_changes(self.source, true).await
+    pub(super) async fn follow(&mut self, report: &ImportReport) -> Result<Option<Users>, Stop> {
+        self.read_changes(self.source, Some(report)).await
     }
 
-    /// Cancels a running download, because the caller is about to load a newer snapshot.
-    pub(super) fn cancel_download(&mut self) {
-        self.downloads.cancel();
-    }
-
-    /// Like [`Self::follow`], but begins no download, and can use another connection to the same cluster.
+    /// Like [`Self::follow`], for use while the caller downloads a snapshot itself. It cancels a running
+    /// download, whose passwords are older than that snapshot's. `source` may be a second connection.
     pub(super) async fn follow_without_passwords(
         &mut self,
         source: &Source<'_, E>,
     ) -> Result<Option<Users>, Stop> {
-        self.read_changes(source, false).await
+        self.download = None;
+        self.read_changes(source, None).await
     }
 
+    /// Begins a download only if `report` is given.
     async fn read_changes(
         &mut self,
         source: &Source<'_, E>,
-        may_download: bool,
+        report: Option<&ImportReport>,
     ) -> Result<Option<Users>, Stop> {
         let env = source.env();
         let downloaded = self.take_download().await;
@@ -91,16 +115,27 @@ impl<'a, E: Environment> Access<'a, E> {
             users = listed_on(source, &users, is_enabled).await?;
             self.listed = Some((status, env.now()));
         }
-        if may_download && lacks_passwords(&users, revision) {
+        if let Some(report) = report
+            && lacks_passwords(&users, revision)
+            && self.download.is_none()
+            && self.pace.due <= env.now()
+        {
             let pause = if revision.is_some() { DOWNLOAD_PAUSE } else { BLIND_DOWNLOAD_PAUSE };
-            self.downloads.begin_if_due(source, pause);
+            self.pace.due = env.now() + pause;
+            // On a slow link, other requests would time out behind the download. That would end the session
+            // and cancel the download each time, so an old password would stay valid.
+            let second = source.open_second(report).await;
+            let download = second.as_ref().unwrap_or(source).connection().users();
+            self.download = Some((Box::pin(download), env.now()));
         }
         Ok(self.replace(users))
     }
 
     async fn take_download(&mut self) -> Option<Users> {
-        let env = self.source.env();
-        let outcome = self.downloads.take(env).await?;
+        let (env, (download, began)) = (self.source.env(), self.download.as_mut()?);
+        let outcome = within(env, Duration::ZERO, download).await?;
+        self.pace.on_end(*began, env.now());
+        self.download = None;
         outcome.inspect_err(|error| env.log(true, &failed(error).into_reason())).ok()
     }
 
@@ -109,7 +144,7 @@ impl<'a, E: Environment> Access<'a, E> {
     /// Calling this before the fence avoids a download while the source is fenced. etcd 3.4 needs that
     /// download anyway, so the early call does nothing there.
     pub(super) async fn complete(&mut self, is_fenced: bool) -> Result<Option<Users>, Stop> {
-        self.downloads.cancel();
+        self.download = None;
         let (is_enabled, revision) = self.source.auth_status().await?;
         if revision.is_none() && !is_fenced {
             return Ok(None);
@@ -141,4 +176,21 @@ async fn listed_on(
 /// Whether a password may have changed since the last snapshot.
 fn lacks_passwords(users: &Users, revision: Option<u64>) -> bool {
     revision.map_or_else(|| users.has_users(), |revision| !users.are_from_revision(revision))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_downloads_that_are_slow_twice_in_a_row_lengthen_the_pause() {
+        let mut pace = DownloadPace::new(Instant(0));
+        let pauses = [600, 1, 600, 1, 5, 6].map(|seconds| {
+            let began = pace.due;
+            let end = began + Duration::from_secs(seconds);
+            pace.on_end(began, end);
+            pace.due.since(end)
+        });
+        assert_eq!(pauses, [0, 20, 20, 20, 20, 100].map(Duration::from_secs));
+    }
 }

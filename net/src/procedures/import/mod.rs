@@ -16,7 +16,7 @@
 //! | `endpoints` | compares `--import-from` with the members' client URLs |
 //! | `notes` | what later leaders need to know about the source |
 //! | `old_copy` | keeps the copy that a new snapshot replaces |
-//! | `access`, `passwords` | make users, roles and passwords follow |
+//! | `access` | makes users and roles follow |
 //! | `watch` | checks the fence and the leases after `finish` and `abort` |
 //! | `source`, `changes` | the requests to the source |
 //! | `link` | the turns with the member |
@@ -42,7 +42,6 @@ mod lineage;
 mod link;
 mod notes;
 mod old_copy;
-mod passwords;
 mod session;
 mod source;
 mod watch;
@@ -184,15 +183,11 @@ impl From<String> for Stop {
 /// Runs until the member stops.
 pub async fn run(env: &impl Environment, member: impl Member) {
     let mut link = Link::new(env, member);
-    let mut downloads = passwords::PasswordDownloads::new(env.now());
+    let mut pace = access::DownloadPace::new(env.now());
     while link.await_job().await {
-        let outcome = match link.phase() {
+        let _interrupted = match link.phase() {
             Phase::Finished | Phase::Aborted => watch::run(env, &mut link).await,
-            _ => session::run(env, &mut link, &mut downloads).await,
+            _ => session::run(env, &mut link, &mut pace).await,
         };
-        // After an interruption, another leader may copy newer passwords.
-        if outcome.is_err() || link.phase() != Phase::Following {
-            downloads.cancel();
-        }
     }
 }

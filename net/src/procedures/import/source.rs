@@ -25,6 +25,8 @@ use crate::proto::*;
 const HASH_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long an endpoint may take to answer before the next one is tried too.
 const HEAD_START: Duration = Duration::from_millis(400);
+/// The limit for opening a second connection. It is short, because the import copies no changes meanwhile.
+const SECOND_CONNECTION_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) const LOWEST_KEY: Bytes = Bytes::from_static(&[0]);
 const COMPACTED: &str = "required revision has been compacted";
 const GIVE_PASSWORD: &str =
@@ -135,12 +137,13 @@ impl<'a, E: Environment> Source<'a, E> {
         Err(failure)
     }
 
-    /// Opens another connection to the same cluster. None if that fails, or reaches another cluster.
+    /// Opens another connection to the same cluster. None if that fails or is slow, or reaches another cluster.
     ///
     /// A wiped or restored cluster can have the same ID. So the new connection's revision must lie between
     /// those that this one reads just before and after it.
     pub(super) async fn open_second(&self, report: &ImportReport) -> Option<Self> {
-        let second = Self::open(self.env, Some(report)).await.ok()?;
+        let opening = Self::open(self.env, Some(report));
+        let second = within(self.env, SECOND_CONNECTION_TIMEOUT, opening).await?.ok()?;
         let revision = async |source: &Self| source.header().await.ok().map(|it| it.revision);
         let (before, between) = (revision(self).await?, revision(&second).await?);
         (before..=revision(self).await?).contains(&between).then_some(second)

@@ -72,6 +72,24 @@ impl<E: Environment, M: Member> Session<'_, '_, E, M> {
         Err(Stop::Failed(format!("the source {finding} revision {copied}. {advice}")))
     }
 
+    /// Like [`Self::check_history`], but for any connection and a complete copy. It records nothing, so another
+    /// cluster at a second connection does not stop the import for good.
+    pub(super) async fn check_history_of(&mut self, source: &Source<'_, E>) -> Result<(), Stop> {
+        let keys = self.link.inspect().await?.sample;
+        let sample = Sample { revision: self.link.report().revision, keys: &keys };
+        let revision = self.check_revision(source).await?;
+        let is_same = !self.link.seen().rules_out(revision, source.read_status().await?.raft_index)
+            && match sample.compare(source).await?.0 {
+                Lineage::Same => true,
+                Lineage::Different => sample.has_only_missed_changes(source, false).await?,
+                Lineage::Unknown => false,
+            };
+        match is_same {
+            true => Ok(()),
+            false => Err(Stop::Failed("the source may have been wiped or restored".into())),
+        }
+    }
+
     /// Fails if the source is behind the copy. Otherwise returns its revision.
     pub(super) async fn check_revision(&self, source: &Source<'_, E>) -> Result<i64, Stop> {
         let revision = source.header().await?.revision;

@@ -9,6 +9,7 @@ use std::task::Poll;
 use quorra_core::store::bolt::Bolt;
 use quorra_core::store::import::Feed;
 use quorra_core::store::live_import::{Origin, Phase, Step, Users};
+use quorra_core::time::Duration;
 
 use super::history::gone_back;
 use super::{INTERVAL, REVOKED_TTL, Session};
@@ -18,6 +19,9 @@ use crate::procedures::import::endpoints::Endpoints;
 use crate::procedures::import::notes::SourceNotes;
 use crate::procedures::import::{Connection, Environment, Member, Source, Stop, old_copy};
 
+/// The limit for a request that shares its bandwidth with a download. The check of the source's history reads
+/// whole values, which can be large.
+const SHARED_LINK_TIMEOUT: Duration = Duration::from_secs(20);
 const USERS_DELAYED: &str = "the import uses the last known users and roles during its download";
 
 fn damaged(error: impl Display) -> Stop {
@@ -32,7 +36,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         }
         if let Some(users) = self.access.follow_without_passwords(source).await? {
             // A source that was wiped just now would disable authentication on the copy.
-            if let Err(stop) = self.check_revision(source).await {
+            if let Err(stop) = self.check_history_of(source).await {
                 self.access.loaded(self.link.inspect().await?.users);
                 return Err(stop);
             }
@@ -44,8 +48,8 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         self.link.record(|seen| seen.are_users_unknown = false).await
     }
 
-    /// Like [`Self::update_users`], but prefers the second connection. Only the session's own connection can
-    /// prove a failure of the source.
+    /// Like [`Self::update_users`], but tries the second connection before the first. It returns only the
+    /// first one's error, so that the second cannot end the download.
     async fn update_users_during_download(
         &mut self,
         second: Option<&Source<'_, E>>,
@@ -66,6 +70,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
             Phase::Loading => None,
             _ => source.open_second(self.link.report()).await,
         };
+        let second = second.map(|it| it.with_limit(SHARED_LINK_TIMEOUT));
         // Wrap the result in `Ok`. Otherwise an error would make `both` drop `updating` in the middle of a
         // request to the local member.
         let downloading = async {
@@ -97,7 +102,6 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
     /// Replaces the keys with a snapshot of the source, and returns the watch that continues it.
     pub(super) async fn load(&mut self) -> Result<Changes<'a, E>, Stop> {
         let (source, connection) = (self.source, self.source.connection());
-        self.access.cancel_download();
         self.check_history().await?;
         self.update_users(source).await?;
         // The old copy may be discarded only if the source has all of its writes. That cannot be assumed in
@@ -155,7 +159,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         }
         // Refresh the users before the copy becomes readable: after a long load, the snapshot's may be
         // outdated.
-        let users = self.access.follow().await;
+        let users = self.access.follow(self.link.report()).await;
         let is_same = source.header().await.is_ok_and(|it| it.revision >= feed.revision);
         let users = users.ok().filter(|_| is_same);
         if let Some(Some(users)) = &users {

@@ -19,12 +19,11 @@ use quorra_core::store::live_import::{Fences, Phase, Step, Users};
 use quorra_core::store::v3::{LeaseId, Pair};
 use quorra_core::time::Duration;
 
-use super::access::Access;
+use super::access::{Access, DownloadPace};
 use super::changes::Changes;
 use super::comparison::Comparisons;
 use super::concurrency::race;
 use super::link::Link;
-use super::passwords::PasswordDownloads;
 use super::{Environment, Member, Source, Stop, TIMEOUT};
 
 /// How long the source's events are awaited before the phase is looked at again.
@@ -43,9 +42,9 @@ const OTHER_FENCE: &str = "the source has another CORRUPT alarm, so it is damage
 pub(super) async fn run<E: Environment, M: Member>(
     env: &E,
     link: &mut Link<'_, E, M>,
-    downloads: &mut PasswordDownloads,
+    pace: &mut DownloadPace,
 ) -> Result<(), Stop> {
-    let stop = match attempt(env, link, downloads).await {
+    let stop = match attempt(env, link, pace).await {
         outcome @ (Ok(()) | Err(Stop::Interrupted)) => return outcome,
         Err(stop) => stop,
     };
@@ -74,7 +73,7 @@ pub(super) async fn run<E: Environment, M: Member>(
 async fn attempt<E: Environment, M: Member>(
     env: &E,
     link: &mut Link<'_, E, M>,
-    downloads: &mut PasswordDownloads,
+    pace: &mut DownloadPace,
 ) -> Result<(), Stop> {
     let source = match Source::open(env, Some(link.report())).await {
         // A fenced source fails its health checks, so a load balancer stops routing to it. The fence must
@@ -95,7 +94,7 @@ async fn attempt<E: Environment, M: Member>(
         && report.progress.attempts > 0
         && report.progress.phase != Phase::Finishing;
     let session = async {
-        let access = Access::new(&source, link.inspect().await?.users, downloads);
+        let access = Access::new(&source, link.inspect().await?.users, pace);
         Session { env, source: &source, link, access, leases: BTreeMap::new(), is_proven: false }
             .run()
             .await
@@ -315,7 +314,7 @@ impl<E: Environment, M: Member> Session<'_, '_, E, M> {
             self.is_proven |= comparisons.has_matched;
             if self.env.now() >= check_due {
                 self.copy_compaction(changes).await?;
-                let users = self.access.follow().await?;
+                let users = self.access.follow(self.link.report()).await?;
                 self.copy_users(users, changes).await?;
                 self.link.record(|seen| seen.are_users_unknown = false).await?;
                 // Look for another import's fence only if the source is idle. Listing alarms costs it a log
