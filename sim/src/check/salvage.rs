@@ -33,11 +33,23 @@ pub(crate) fn after_start(seat: usize, disk: &Disk, before: Index, ledger: &Ledg
 }
 
 /// Checks that salvaging an undamaged disk yields as many entries as a normal start recovers from it.
-pub(crate) fn check_complete(seat: usize, disk: &Disk, recovered: &Replica) -> Verdict {
+pub(crate) fn check_complete(
+    seat: usize,
+    disk: &Disk,
+    recovered: &Replica,
+    ledger: &Ledger,
+) -> Verdict {
     let (applied, last) = (recovered.status().applied_index.0, recovered.raft().last().index.0);
-    let salvaged =
-        disk.salvage_own().and_then(|mut it| Ok((it.at.index.0, it.apply_unconfirmed()?)));
-    let is_complete = matches!(salvaged, Ok((at, more)) if at >= applied && at + more >= last);
+    let salvaged = disk.salvage_own();
+    let is_torn = salvaged.as_ref().is_ok_and(|it| !it.damage.is_empty());
+    // A start ignores a torn record. Salvage reads its intact header, and omits the entries that it overwrites.
+    let is_overwritten = |index: Index| {
+        let both = recovered.raft().entry(index).zip(ledger.get(&index));
+        is_torn && both.is_some_and(|(own, committed)| own.term != committed.term)
+    };
+    let salvaged = salvaged.and_then(|mut it| Ok((it.at.index.0, it.apply_unconfirmed()?)));
+    let is_complete = matches!(salvaged, Ok((at, more))
+        if at >= applied && (at + more >= last || is_overwritten(Index(at + more + 1))));
     Rule::Salvage.require(is_complete, || {
         format!(
             "m{seat} would start with {applied} of {last} entries applied, but the committed and \

@@ -109,7 +109,7 @@ pub(super) fn on_lane_done(
         // disk with a badly written snapshot: salvage cannot know that the snapshot was never installed, so
         // it distrusts the end of the WAL.
         if has_entries && !member.disk.has_miswritten_checkpoint() {
-            salvage::check_complete(seat, member.disk, &recovered)?;
+            salvage::check_complete(seat, member.disk, &recovered, stage.consensus.ledger())?;
         }
     }
     begin_lane(world, seat, lane);
