@@ -266,7 +266,7 @@ fn a_reload_completes_while_new_connections_lead_to_another_cluster() {
     });
 }
 
-/// Other requests on that connection would time out, and end the session with its download.
+/// Other requests on that connection time out, which ends the session and cancels the first download.
 #[test]
 fn a_new_password_arrives_although_its_download_blocks_the_connection() {
     run(async |world| {

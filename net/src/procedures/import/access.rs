@@ -30,16 +30,19 @@ type Download<'a> = Pin<Box<dyn Future<Output = Result<Users, CallError>> + 'a>>
 pub(super) struct DownloadPace {
     due: Instant,
     last_duration: Duration,
+    /// The last download that was begun has not succeeded.
+    is_unfinished: bool,
 }
 
 impl DownloadPace {
     pub(super) fn new(now: Instant) -> Self {
-        Self { due: now, last_duration: Duration::ZERO }
+        Self { due: now, last_duration: Duration::ZERO, is_unfinished: false }
     }
 
     /// Bases the pause on the shorter of the last two downloads. Otherwise a stall on either side would delay
     /// the next download by `PAUSE_FACTOR` times the stall, and an old password would stay valid that long.
-    fn on_end(&mut self, began: Instant, now: Instant) {
+    fn on_success(&mut self, began: Instant, now: Instant) {
+        self.is_unfinished = false;
         let duration = now.since(began);
         let shorter = duration.min(std::mem::replace(&mut self.last_duration, duration));
         self.due = self.due.max(now + shorter.saturating_mul(PAUSE_FACTOR));
@@ -122,9 +125,12 @@ impl<'a, E: Environment> Access<'a, E> {
         {
             let pause = if revision.is_some() { DOWNLOAD_PAUSE } else { BLIND_DOWNLOAD_PAUSE };
             self.pace.due = env.now() + pause;
-            // On a slow link, other requests would time out behind the download. That would end the session
-            // and cancel the download each time, so an old password would stay valid.
-            let second = source.open_second(report).await;
+            // On a slow link, other requests time out behind a download, which ends the session and cancels
+            // the download. So the next attempt gets its own connection, or an old password would stay valid.
+            let second = match std::mem::replace(&mut self.pace.is_unfinished, true) {
+                true => source.open_second(report).await,
+                false => None,
+            };
             let download = second.as_ref().unwrap_or(source).connection().users();
             self.download = Some((Box::pin(download), env.now()));
         }
@@ -134,7 +140,9 @@ impl<'a, E: Environment> Access<'a, E> {
     async fn take_download(&mut self) -> Option<Users> {
         let (env, (download, began)) = (self.source.env(), self.download.as_mut()?);
         let outcome = within(env, Duration::ZERO, download).await?;
-        self.pace.on_end(*began, env.now());
+        if outcome.is_ok() {
+            self.pace.on_success(*began, env.now());
+        }
         self.download = None;
         outcome.inspect_err(|error| env.log(true, &failed(error).into_reason())).ok()
     }
@@ -188,7 +196,7 @@ mod tests {
         let pauses = [600, 1, 600, 1, 5, 6].map(|seconds| {
             let began = pace.due;
             let end = began + Duration::from_secs(seconds);
-            pace.on_end(began, end);
+            pace.on_success(began, end);
             pace.due.since(end)
         });
         assert_eq!(pauses, [0, 20, 20, 20, 20, 100].map(Duration::from_secs));

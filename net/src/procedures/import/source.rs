@@ -25,7 +25,8 @@ use crate::proto::*;
 const HASH_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long an endpoint may take to answer before the next one is tried too.
 const HEAD_START: Duration = Duration::from_millis(400);
-/// The limit for opening a second connection. It is short, because the import copies no changes meanwhile.
+/// The limit for opening a second connection. It is short, because changes and linearizable reads wait
+/// meanwhile.
 const SECOND_CONNECTION_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) const LOWEST_KEY: Bytes = Bytes::from_static(&[0]);
 const COMPACTED: &str = "required revision has been compacted";
@@ -88,6 +89,8 @@ pub(super) struct Alarms {
 pub struct Source<'a, E: Environment> {
     env: &'a E,
     connection: E::Connection,
+    /// The endpoint's position in `--import-from`. None for a URL that is not listed there.
+    index: Option<usize>,
     /// The expected cluster ID, or zero if any cluster will do.
     cluster: u64,
     /// The timeout of one request.
@@ -114,14 +117,7 @@ impl<'a, E: Environment> Source<'a, E> {
             if index > 0 {
                 env.sleep(HEAD_START * u32::try_from(index.min(5)).unwrap_or_default()).await;
             }
-            let connection = env.connect(index).await.map_err(|it| it.describe("log in"))?;
-            let cluster = report.map_or(0, |report| report.progress.origin.cluster);
-            let source = Self { env, connection, cluster, limit: TIMEOUT };
-            match report {
-                Some(report) => source.identify(report).await?,
-                None => source.header().await?,
-            };
-            Ok::<_, Stop>(source)
+            Self::open_at(env, index, report).await
         };
         let indexes = 0..env.endpoints().len();
         let mut attempts = Vec::from_iter(indexes.map(|index| (index, Box::pin(attempt(index)))));
@@ -137,12 +133,27 @@ impl<'a, E: Environment> Source<'a, E> {
         Err(failure)
     }
 
-    /// Opens another connection to the same cluster. None if that fails or is slow, or reaches another cluster.
+    async fn open_at(
+        env: &'a E,
+        index: usize,
+        report: Option<&ImportReport>,
+    ) -> Result<Self, Stop> {
+        let connection = env.connect(index).await.map_err(|it| it.describe("log in"))?;
+        let cluster = report.map_or(0, |report| report.progress.origin.cluster);
+        let source = Self { env, connection, index: Some(index), cluster, limit: TIMEOUT };
+        match report {
+            Some(report) => source.identify(report).await?,
+            None => source.header().await?,
+        };
+        Ok(source)
+    }
+
+    /// Opens another connection to the same endpoint. None if that fails or is slow.
     ///
-    /// A wiped or restored cluster can have the same ID. So the new connection's revision must lie between
-    /// those that this one reads just before and after it.
+    /// The address may now lead to a wiped or restored cluster with the same ID. So the new connection is used
+    /// only if its revision lies between those that this one reads just before and after it.
     pub(super) async fn open_second(&self, report: &ImportReport) -> Option<Self> {
-        let opening = Self::open(self.env, Some(report));
+        let opening = Self::open_at(self.env, self.index?, Some(report));
         let second = within(self.env, SECOND_CONNECTION_TIMEOUT, opening).await?.ok()?;
         let revision = async |source: &Self| source.header().await.ok().map(|it| it.revision);
         let (before, between) = (revision(self).await?, revision(&second).await?);
@@ -158,7 +169,8 @@ impl<'a, E: Environment> Source<'a, E> {
         let urls = SourceNotes::of(origin).member_urls;
         for url in urls.iter().filter(|url| may_stand_in(url, &env.endpoints())) {
             let Some(connection) = env.connect_to(url).await else { continue };
-            let source = Self { env, connection, cluster: origin.cluster, limit: TIMEOUT };
+            let source =
+                Self { env, connection, index: None, cluster: origin.cluster, limit: TIMEOUT };
             if source.alarms(fences).await.is_ok_and(|it| it.own.contains(&fences.current())) {
                 return Some(source);
             }

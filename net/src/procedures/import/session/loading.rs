@@ -48,18 +48,15 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         self.link.record(|seen| seen.are_users_unknown = false).await
     }
 
-    /// Like [`Self::update_users`], but tries the second connection before the first. It returns only the
-    /// first one's error, so that the second cannot end the download.
+    /// Like [`Self::update_users`], but uses the second connection, and the first only if that fails.
     async fn update_users_during_download(
         &mut self,
         second: Option<&Source<'_, E>>,
     ) -> Result<(), Stop> {
-        if let Some(second) = second
-            && let outcome @ (Ok(()) | Err(Stop::Interrupted)) = self.update_users(second).await
-        {
-            return outcome;
+        match self.update_users(second.unwrap_or(self.source)).await {
+            Err(Stop::Failed(_)) if second.is_some() => self.update_users(self.source).await,
+            outcome => outcome,
         }
-        self.update_users(self.source).await
     }
 
     /// Downloads a snapshot of the source. That can take minutes, so the users are updated meanwhile.
