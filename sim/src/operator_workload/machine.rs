@@ -3,6 +3,7 @@
 //! The ledger is the checker's record of the writes that each data directory has applied. A service is a
 //! machine's server process under a supervisor, as with systemd.
 
+use quorra_core::history::HistoryId;
 use quorra_core::replica::Bootstrap;
 use quorra_net::procedures::Newcomer;
 use quorra_net::procedures::start::{self, Initial, Refusal};
@@ -214,8 +215,13 @@ impl OperatorWorld {
                     let member =
                         self.fleet.machines[at].replica().map(quorra_core::replica::Replica::id);
                     // A forced start also applies uncommitted entries. If the cluster key is among them, this
-                    // member has never shown the history that it leaves.
-                    let parent = service.history.or_else(|| Some(history?.parent?.id));
+                    // member has never shown the history that it leaves. Below format level 3, the new
+                    // history does not record its parent either, which is then the key's first history.
+                    let parent =
+                        service.history.or_else(|| Some(history?.parent?.id)).or_else(|| {
+                            let key = self.fleet.machines[at].replica()?.state().cluster_key()?;
+                            (HistoryId::of_key(key) != history?.id).then(|| HistoryId::of_key(key))
+                        });
                     self.availability.forced(history.map(|it| it.id), parent.zip(member));
                 }
                 if let Some(promotion) = promotion {
