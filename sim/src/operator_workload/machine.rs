@@ -231,6 +231,8 @@ impl OperatorWorld {
                         .spawn(move || async move { promotion.run(&link, newcomer).await });
                 }
                 self.observe(at)?;
+                // Another cluster may pause this member, and stop before the next regular check.
+                self.check_availability_now()?;
             }
         }
         self.take_mail()
