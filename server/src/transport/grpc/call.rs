@@ -10,6 +10,8 @@ use http::HeaderMap;
 use prost::Message;
 use quorra_net::grpc::{Code, MessageReader, Status, is_content_type, put_prefix};
 
+use super::keepalive::Activity;
+
 /// A call in progress. Dropping it cancels the call.
 #[derive(Debug)]
 pub struct Call {
@@ -19,7 +21,7 @@ pub struct Call {
     messages: VecDeque<Bytes>,
     message_bytes_max: usize,
     /// While a call holds this reference, its connection counts as in use and sends keepalive pings.
-    _open: Arc<()>,
+    activity: Arc<Activity>,
 }
 
 /// The state of the response.
@@ -38,7 +40,7 @@ impl Call {
         answer: ResponseFuture,
         out: SendStream<Bytes>,
         message_bytes_max: usize,
-        open: Arc<()>,
+        activity: Arc<Activity>,
     ) -> Self {
         Self {
             out,
@@ -46,7 +48,7 @@ impl Call {
             reader: MessageReader::default(),
             messages: VecDeque::new(),
             message_bytes_max,
-            _open: open,
+            activity,
         }
     }
 
@@ -96,6 +98,7 @@ impl Call {
                 },
                 Incoming::Body(body) => match body.data().await {
                     Some(Ok(bytes)) => {
+                        self.activity.on_data();
                         // This fails only if the call has ended, which the next read reports.
                         let _over = body.flow_control().release_capacity(bytes.len());
                         let messages = &mut self.messages;

@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use super::Call;
+use super::keepalive::{self, Activity};
 use crate::transport::client::ClientError;
 use crate::transport::dns::AsyncResolver;
 use crate::transport::tls::{self, ClientTls, ClientTlsOptions};
@@ -31,7 +32,8 @@ pub struct Dialer {
     pub timeout: Duration,
     /// The interval between keepalive pings while calls are open.
     pub keepalive_time: Duration,
-    /// How long to wait for a ping's acknowledgment before closing the connection.
+    /// How long to wait for a ping's acknowledgment before closing the connection. The wait is repeated as
+    /// long as response data arrives.
     pub keepalive_timeout: Duration,
     /// The maximum size of a response message.
     pub message_bytes_max: usize,
@@ -45,7 +47,7 @@ pub struct Connection {
     origin: String,
     message_bytes_max: usize,
     /// Each open call holds a strong reference, so the keepalive task can tell whether there are any.
-    calls: Weak<()>,
+    calls: Weak<Activity>,
     /// The dialer's TLS configuration when this connection was opened, to detect later changes of its files.
     tls: Option<Arc<rustls::ClientConfig>>,
 }
@@ -132,7 +134,7 @@ impl Connection {
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         let shaken = builder.handshake::<_, Bytes>(stream).await;
         let (requests, mut connection) = shaken.map_err(io::Error::other)?;
-        let open = Arc::new(());
+        let open = Arc::new(Activity::default());
         let mut pings = connection.ping_pong().expect("nobody has taken it before");
         if probes {
             let answered = tokio::select! {
@@ -144,24 +146,13 @@ impl Connection {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
         }
-        let (calls, dialer_of) = (Arc::downgrade(&open), dialer.clone());
+        let calls = Arc::downgrade(&open);
+        let (interval, limit) = (dialer.keepalive_time, dialer.keepalive_timeout);
         tokio::spawn(async move {
-            let answers = async {
-                loop {
-                    tokio::time::sleep(dialer_of.keepalive_time).await;
-                    // This task holds one reference itself. Servers treat pings without open calls as abuse.
-                    let ping = pings.ping(h2::Ping::opaque());
-                    if Arc::strong_count(&open) > 1
-                        && !matches!(timeout(dialer_of.keepalive_timeout, ping).await, Ok(Ok(_)))
-                    {
-                        return;
-                    }
-                }
-            };
             // When either future ends, the connection is dropped, which fails its open calls.
             tokio::select! {
                 _ = connection => {}
-                () = answers => {}
+                () = keepalive::until_dead(pings, open, interval, limit) => {}
             }
         });
         let (scheme, authority) = match url.scheme {
@@ -205,4 +196,65 @@ impl Connection {
 /// Converts an HTTP/2 error, keeping its `io::ErrorKind`, by which callers recognize a TLS failure.
 fn io_error(error: h2::Error) -> io::Error {
     io::Error::new(error.get_io().map_or(io::ErrorKind::Other, io::Error::kind), error)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+
+    use super::super::{Endpoint, wait};
+    use super::*;
+
+    const DATA: u8 = 0;
+    const HEADERS: u8 = 1;
+    const SETTINGS: u8 = 4;
+    const END_HEADERS: u8 = 4;
+    const MESSAGES: usize = 300;
+
+    async fn send_frame(to: &mut DuplexStream, kind: u8, flags: u8, stream: u8, payload: &[u8]) {
+        let length = u8::try_from(payload.len()).expect("the payload is short");
+        let frame = [&[0, 0, length, kind, flags, 0, 0, 0, stream], payload].concat();
+        to.write_all(&frame).await.expect("the client keeps the connection open");
+    }
+
+    /// Responds to one call with empty messages, and then stays silent. It never acknowledges a ping.
+    async fn serve_slowly(mut client: DuplexStream) {
+        send_frame(&mut client, SETTINGS, 0, 0, &[]).await;
+        client.read_exact(&mut [0; 24]).await.expect("the client sends its preface");
+        let mut head = [0; 9];
+        while head[3] != HEADERS {
+            client.read_exact(&mut head).await.expect("the client sends a frame");
+            client.read_exact(&mut vec![0; head[2].into()]).await.expect("the frame is complete");
+        }
+        // The status 200 and the content type, encoded with HPACK.
+        let fields = b"\x88\x0f\x10\x10application/grpc";
+        send_frame(&mut client, HEADERS, END_HEADERS, 1, fields).await;
+        for _ in 0..MESSAGES {
+            send_frame(&mut client, DATA, 0, 1, &[0; 5]).await;
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        client.read_to_end(&mut Vec::new()).await.expect("the client closes the connection");
+    }
+
+    #[test]
+    fn an_unacknowledged_ping_closes_the_connection_only_once_data_stops_arriving() {
+        let dialer = Dialer {
+            tls: None,
+            timeout: Duration::MAX,
+            keepalive_time: Duration::from_millis(10),
+            keepalive_timeout: Duration::from_millis(500),
+            message_bytes_max: 1,
+        };
+        let url = Endpoint::parse("127.0.0.1:2379", "http").expect("it is valid").url;
+        let (near, far) = tokio::io::duplex(1 << 16);
+        let client = async {
+            let connection = Connection::shake_hands(near, &url, &dialer, false).await.unwrap();
+            let mut call = connection.call("etcdserverpb.Maintenance/Snapshot", &[]).await.unwrap();
+            for _ in 0..MESSAGES {
+                assert_eq!(call.next::<()>().await.unwrap(), Some(()));
+            }
+            assert_eq!(call.next::<()>().await.unwrap_err().code, Code::Unavailable);
+        };
+        wait(async { tokio::join!(client, serve_slowly(far)) });
+    }
 }

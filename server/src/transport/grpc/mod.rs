@@ -8,6 +8,7 @@ mod call;
 mod connection;
 mod endpoint;
 mod failover;
+mod keepalive;
 pub mod policy;
 
 pub use call::Call;
