@@ -5,7 +5,7 @@ use quorra_core::plant::Bug;
 use quorra_core::replica::{Failure, Read, Request};
 
 use super::{Rule, Verdict};
-use crate::disturbances::Scope::{Any, Listed, Own, Service};
+use crate::disturbances::Scope::{Any, Listed, Own, RecentLeader, Service};
 use crate::disturbances::{self, Cause, DELAYS, Need, Scope};
 use crate::history::{Operation, Outcome};
 use crate::world::World;
@@ -27,9 +27,12 @@ pub(crate) const UNAVAILABLE: Need<'_> = Need {
 /// The causes that can explain "database space exceeded". The memory limit is one, because it is reported as
 /// this error to peers that support only the oldest data format (level 1).
 const NO_SPACE: Need<'_> = refusal(&[
-    (Listed, &[Cause::Quota, Cause::FullDisk, Cause::NoSpaceAlarm, Cause::AlarmRequest]),
+    (Listed, LACK_OF_SPACE),
+    (RecentLeader, LACK_OF_SPACE),
     (Any, &[Cause::MemoryLimit]),
 ]);
+const LACK_OF_SPACE: &[Cause] =
+    &[Cause::Quota, Cause::FullDisk, Cause::NoSpaceAlarm, Cause::AlarmRequest];
 /// The causes that can explain a rejection at the memory limit. The error may outlast its cause by `delay`,
 /// because a partitioned member does not learn that a peer is below its limit again.
 pub(crate) const MEMORY_LIMIT: Need<'_> =

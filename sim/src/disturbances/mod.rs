@@ -26,9 +26,11 @@ pub(crate) enum Scope {
     Own,
     /// The member, a recent leader, or enough voters that the rest have no quorum.
     Service,
-    /// The member itself, any member in its member list, or a recent leader. A removed leader is missing from
-    /// the list, but may still be transferring leadership, or its response may still be under way.
+    /// The member itself, any member in its member list, or its leader. The leader may be missing from the
+    /// list if it was removed and is still transferring leadership.
     Listed,
+    /// The member itself or a recent leader, also a removed one, whose response may still be under way.
+    RecentLeader,
     /// Any machine, also one of another cluster.
     Any,
 }
@@ -184,10 +186,8 @@ fn is_met<W: World>(
                 {
                     all.records.keys().any(|at| is_hit(*at))
                 }
-                Scope::Listed => {
-                    let leaders = all.records.keys().copied().filter(|at| has_led(*at));
-                    listed.iter().map(|(at, _)| *at).chain(leader).chain(leaders).any(is_hit)
-                }
+                Scope::Listed => listed.iter().map(|(at, _)| *at).chain(leader).any(is_hit),
+                Scope::RecentLeader => all.records.keys().any(|at| has_led(*at) && is_hit(*at)),
                 Scope::Any => all.records.keys().any(|at| is_hit(*at)),
             }
     })
