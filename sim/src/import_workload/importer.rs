@@ -40,8 +40,8 @@ pub(super) struct Flags {
     pub(super) is_source_old: bool,
     /// The revision whose deletions the source omits from watches, as etcd 3.4 can after a compaction.
     pub(super) omitted_deletions: Option<i64>,
-    /// How long a download of passwords takes. Meanwhile, other calls on its connection wait behind it, as on
-    /// a slow link.
+    /// How long the download of a snapshot takes. Meanwhile, other calls on its connection wait behind it, as
+    /// on a slow link.
     pub(super) download_time: Duration,
 }
 
@@ -129,7 +129,7 @@ struct SourceMember {
     is_old: bool,
     omitted_deletions: Option<i64>,
     download_time: Duration,
-    /// When the last download of passwords ends.
+    /// When the last download ends.
     busy_until: Cell<u64>,
 }
 
@@ -139,6 +139,20 @@ fn time_until(end: u64) -> Duration {
 
 fn without_checksum(file: Bytes) -> Bytes {
     file.slice(..file.len() - CHECKSUM_BYTES)
+}
+
+impl SourceMember {
+    /// Begins a download, which occupies the connection for `download_time`.
+    fn download(&self) -> impl Future<Output = Result<Bytes, CallError>> + use<> {
+        let (download, end) = (self.channel.snapshot(), tasks::now() + nanos(self.download_time));
+        self.busy_until.set(end);
+        async move {
+            if tasks::now() < end {
+                madsim::time::sleep(time_until(end)).await;
+            }
+            download.await.map(without_checksum)
+        }
+    }
 }
 
 impl Connection for SourceMember {
@@ -182,17 +196,13 @@ impl Connection for SourceMember {
     }
 
     async fn snapshot(&self) -> Result<Bytes, CallError> {
-        self.channel.snapshot().await.map(without_checksum)
+        self.download().await
     }
 
     fn users(&self) -> impl Future<Output = Result<Users, CallError>> + 'static {
-        let (download, end) = (self.channel.snapshot(), tasks::now() + nanos(self.download_time));
-        self.busy_until.set(end);
+        let download = self.download();
         async move {
-            if tasks::now() < end {
-                madsim::time::sleep(time_until(end)).await;
-            }
-            let file = without_checksum(download.await?);
+            let file = download.await?;
             let users = Bolt::open(&file).and_then(|bolt| Users::of_snapshot(&bolt));
             Ok(users.expect("a member sends valid snapshots"))
         }

@@ -343,7 +343,7 @@ pub(super) async fn compact(channel: &Channel) -> Option<i64> {
     Some(revision)
 }
 
-async fn switch_auth(channel: &Channel, enables: bool) -> Option<()> {
+pub(super) async fn switch_auth(channel: &Channel, enables: bool) -> Option<()> {
     channel.ask(if enables { "Auth/AuthEnable" } else { "Auth/AuthDisable" }, ()).await
 }
 

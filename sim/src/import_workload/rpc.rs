@@ -103,7 +103,7 @@ pub(super) fn no_answer(text: &str) -> CallError {
 struct Route {
     from: usize,
     to: usize,
-    wire: OnceLock<WireId>,
+    wire: Mutex<Option<WireId>>,
     reached: OnceLock<Deployment>,
     /// A snapshot download hangs on this connection, and all later calls wait behind it.
     is_blocked: AtomicBool,
@@ -323,6 +323,10 @@ pub(super) struct Calls {
     pub(super) importer_requests: u64,
     /// The source's addresses lead to the copy, as after a change of DNS or of a load balancer.
     pub(super) is_redirected: bool,
+    /// An HTTP/2 proxy keeps the tasks' connections open, and connects again if a server has closed its own.
+    pub(super) is_proxied: bool,
+    /// The next connection of an importer that has no open call is closed, which resets this flag.
+    pub(super) closes_idle_connection: bool,
     /// Calls of this method, such as `HashKV`, are dropped, so that they time out. A dropped `Snapshot` also
     /// blocks its connection, as a download does on a slow link.
     pub(super) dropped_method: Option<&'static str>,
@@ -344,6 +348,8 @@ impl Calls {
             alarmed: Vec::new(),
             importer_requests: 0,
             is_redirected: false,
+            is_proxied: false,
+            closes_idle_connection: false,
             dropped_method: None,
             coverage: Coverage::default(),
             mail,
@@ -389,7 +395,8 @@ impl Calls {
 
     fn send(&mut self, Request(route, call, stream): Request, wires: &mut Wires) -> Verdict {
         self.alarmed.extend(fence_action(&call).is_some().then_some(route.to));
-        let wire = *route.wire.get_or_init(|| {
+        lock(&route.wire).take_if(|wire| self.is_proxied && !self.open.contains_key(wire));
+        let wire = *lock(&route.wire).get_or_insert_with(|| {
             let to = if self.is_redirected && route.to < COPY { COPY } else { route.to };
             let wire = wires.dial(
                 (route.from, Owner::Client(0)),
@@ -461,7 +468,10 @@ impl Calls {
             {
                 talk.cancel(token);
             }
-            let is_used = !calls.is_empty() || Arc::strong_count(route) > 1;
+            let is_held = Arc::strong_count(route) > 1;
+            let is_used = !calls.is_empty()
+                || is_held
+                    && (route.from == CONSOLE || !std::mem::take(&mut self.closes_idle_connection));
             if !is_used {
                 wires.close(*wire, 0);
             }

@@ -8,8 +8,8 @@ use quorra_net::proto::{RequestOpKind as Op, *};
 
 use super::clients::{LOCK, TTL_MAX};
 use super::importer::Flags;
-use super::operator::{Act, PATIENCE, SOURCE_ID, add_user, command};
-use super::rpc::Dialer;
+use super::operator::{Act, PATIENCE, SOURCE_ID, add_user, command, switch_auth};
+use super::rpc::{Dialer, ROOT};
 use super::{COPY, ImportWorld, MILLISECOND, SECOND, SOURCE};
 use crate::case::Case;
 use crate::check::{Verdict, Violation};
@@ -264,6 +264,94 @@ fn a_reload_completes_while_new_connections_lead_to_another_cluster() {
         assert_eq!(world.finish().await?, Phase::Finished);
         Ok(())
     });
+}
+
+/// Starts an import from a source with authentication, and makes it begin a reload. The download takes 50
+/// seconds, and blocks its connection.
+async fn begin_slow_reload(world: &mut ImportWorld) -> Verdict {
+    world.repeat("auth enable", async |it| switch_auth(&it.open(SOURCE), true).await).await?;
+    let download_time = std::time::Duration::from_secs(50);
+    world.deploy_import(world.copy.clone(), Flags { download_time, ..world.flags() })?;
+    world.await_phase(Phase::Following).await?;
+    world.separate(20 * SECOND);
+    world.wait(10 * SECOND).await?;
+    for _ in 0..3 {
+        write(world, &["unseen"], &[]).await?;
+    }
+    compact_at(world, world.checker.source().revision).await?;
+    assert!(world.wait_until(PATIENCE, |it| !it.copy_view().kept.is_empty()).await?);
+    world.wait(3 * SECOND).await
+}
+
+/// Closes the connection over which a reload reads the users. The other one always has an open watch.
+async fn close_second_connection(world: &mut ImportWorld) -> Verdict {
+    world.calls.closes_idle_connection = true;
+    assert!(world.wait_until(5 * SECOND, |it| !it.calls.closes_idle_connection).await?);
+    Ok(())
+}
+
+async fn is_copy_readable(world: &mut ImportWorld) -> Result<bool, Violation> {
+    let request = RangeRequest { key: "key".into(), serializable: true, ..Default::default() };
+    world.perform(async |it| it.open(COPY).ask::<()>("KV/Range", request).await.is_some()).await
+}
+
+#[test]
+fn users_follow_during_a_slow_reload_after_the_second_connection_was_lost() {
+    run(async |world| {
+        begin_slow_reload(world).await?;
+        let revision = world.copy_view().revision;
+        for is_enabled in [false, true] {
+            close_second_connection(world).await?;
+            let switch = async move |it: Dialer| switch_auth(&it.open(SOURCE), is_enabled).await;
+            world.repeat("a switch of auth", switch).await?;
+            let has_switched = |it: &ImportWorld| it.copy_view().access.is_enabled == is_enabled;
+            assert!(world.wait_until(4 * SECOND, has_switched).await?);
+        }
+        assert_eq!(world.copy_view().revision, revision, "the download is still running");
+        assert!(world.wait_until(PATIENCE, |it| it.copy_view().copied > revision).await?);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_slow_reload_rejects_reads_if_the_source_rejects_the_second_connection() {
+    for is_lost in [false, true] {
+        run(async |world| {
+            begin_slow_reload(world).await?;
+            assert!(is_copy_readable(world).await?);
+            if is_lost {
+                close_second_connection(world).await?;
+            }
+            let change = async |it: Dialer| {
+                let (name, password) = (ROOT.into(), "unknown to the import".into());
+                let request =
+                    AuthUserChangePasswordRequest { name, password, ..Default::default() };
+                it.open(SOURCE).ask::<()>("Auth/UserChangePassword", request).await
+            };
+            world.repeat("a new password", change).await?;
+            world.wait(15 * SECOND).await?;
+            assert!(!is_copy_readable(world).await?);
+            Ok(())
+        });
+    }
+}
+
+/// Behind an HTTP/2 proxy, even a connection that was checked can reach the wiped source.
+#[test]
+fn a_source_that_is_wiped_during_a_reload_does_not_disable_authentication() {
+    for is_proxied in [false, true] {
+        run(async |world| {
+            begin_slow_reload(world).await?;
+            let keys = world.copy_view().keys.clone();
+            world.calls.is_proxied = is_proxied;
+            world.checker.is_source_gone = true;
+            world.remove(world.source.clone());
+            world.deploy_source(SOURCE_ID, None)?;
+            assert!(!world.wait_until(PATIENCE, |it| !it.copy_view().access.is_enabled).await?);
+            assert_eq!(world.copy_view().keys, keys);
+            Ok(())
+        });
+    }
 }
 
 /// Other requests on that connection time out, which ends the session and cancels the first download.

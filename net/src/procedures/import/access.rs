@@ -83,7 +83,15 @@ impl<'a, E: Environment> Access<'a, E> {
 
     /// Reads what has changed, without waiting for a download. Returns the users if they have changed.
     pub(super) async fn follow(&mut self, report: &ImportReport) -> Result<Option<Users>, Stop> {
-        self.read_changes(self.source, Some(report)).await
+        let Some((users, revision)) = self.read_changes(self.source).await? else {
+            return Ok(None);
+        };
+        let is_due = self.download.is_none() && self.pace.due <= self.source.env().now();
+        if is_due && lacks_passwords(&users, revision) {
+            let pause = if revision.is_some() { DOWNLOAD_PAUSE } else { BLIND_DOWNLOAD_PAUSE };
+            self.begin_download(report, pause).await;
+        }
+        Ok(self.replace(users))
     }
 
     /// Like [`Self::follow`], for use while the caller downloads a snapshot itself. It cancels a running
@@ -93,15 +101,14 @@ impl<'a, E: Environment> Access<'a, E> {
         source: &Source<'_, E>,
     ) -> Result<Option<Users>, Stop> {
         self.download = None;
-        self.read_changes(source, None).await
+        Ok(self.read_changes(source).await?.and_then(|(users, _)| self.replace(users)))
     }
 
-    /// Begins a download only if `report` is given.
+    /// The current users and the source's auth revision. None if it is too early to list them again.
     async fn read_changes(
         &mut self,
         source: &Source<'_, E>,
-        report: Option<&ImportReport>,
-    ) -> Result<Option<Users>, Stop> {
+    ) -> Result<Option<(Users, Option<u64>)>, Stop> {
         let env = source.env();
         let downloaded = self.take_download().await;
         let is_recent = |at| env.now() < at + LISTING_INTERVAL;
@@ -118,23 +125,21 @@ impl<'a, E: Environment> Access<'a, E> {
             users = listed_on(source, &users, is_enabled).await?;
             self.listed = Some((status, env.now()));
         }
-        if let Some(report) = report
-            && lacks_passwords(&users, revision)
-            && self.download.is_none()
-            && self.pace.due <= env.now()
-        {
-            let pause = if revision.is_some() { DOWNLOAD_PAUSE } else { BLIND_DOWNLOAD_PAUSE };
-            self.pace.due = env.now() + pause;
-            // On a slow link, other requests time out behind a download, which ends the session and cancels
-            // the download. So the next attempt gets its own connection, or an old password would stay valid.
-            let second = match std::mem::replace(&mut self.pace.is_unfinished, true) {
-                true => source.open_second(report).await,
-                false => None,
-            };
-            let download = second.as_ref().unwrap_or(source).connection().users();
-            self.download = Some((Box::pin(download), env.now()));
-        }
-        Ok(self.replace(users))
+        Ok(Some((users, revision)))
+    }
+
+    /// Begins a download of the passwords. The next one waits for at least `pause`.
+    async fn begin_download(&mut self, report: &ImportReport, pause: Duration) {
+        let env = self.source.env();
+        self.pace.due = env.now() + pause;
+        // On a slow link, other requests time out behind a download, which ends the session and cancels the
+        // download. So the next attempt gets its own connection, or an old password would stay valid.
+        let second = match std::mem::replace(&mut self.pace.is_unfinished, true) {
+            true => self.source.open_second(report).await,
+            false => None,
+        };
+        let download = second.as_ref().unwrap_or(self.source).connection().users();
+        self.download = Some((Box::pin(download), env.now()));
     }
 
     async fn take_download(&mut self) -> Option<Users> {

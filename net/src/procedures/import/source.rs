@@ -25,9 +25,6 @@ use crate::proto::*;
 const HASH_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long an endpoint may take to answer before the next one is tried too.
 const HEAD_START: Duration = Duration::from_millis(400);
-/// The limit for opening a second connection. It is short, because changes and linearizable reads wait
-/// meanwhile.
-const SECOND_CONNECTION_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) const LOWEST_KEY: Bytes = Bytes::from_static(&[0]);
 const COMPACTED: &str = "required revision has been compacted";
 const GIVE_PASSWORD: &str =
@@ -148,13 +145,12 @@ impl<'a, E: Environment> Source<'a, E> {
         Ok(source)
     }
 
-    /// Opens another connection to the same endpoint. None if that fails or is slow.
+    /// Opens another connection to the same endpoint. None if that fails.
     ///
     /// The address may now lead to a wiped or restored cluster with the same ID. So the new connection is used
     /// only if its revision lies between those that this one reads just before and after it.
     pub(super) async fn open_second(&self, report: &ImportReport) -> Option<Self> {
-        let opening = Self::open_at(self.env, self.index?, Some(report));
-        let second = within(self.env, SECOND_CONNECTION_TIMEOUT, opening).await?.ok()?;
+        let second = Box::pin(Self::open_at(self.env, self.index?, Some(report))).await.ok()?;
         let revision = async |source: &Self| source.header().await.ok().map(|it| it.revision);
         let (before, between) = (revision(self).await?, revision(&second).await?);
         (before..=revision(self).await?).contains(&between).then_some(second)

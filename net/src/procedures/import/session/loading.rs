@@ -1,106 +1,32 @@
-//! Downloads a snapshot of the source (the etcd cluster being imported), and loads it into this cluster,
-//! where it replaces any earlier copy.
+//! Loads a snapshot of the source (the etcd cluster being imported) into this cluster, where it replaces any
+//! earlier copy.
 
-use std::cell::Cell;
 use std::fmt::Display;
-use std::future::poll_fn;
-use std::task::Poll;
 
 use quorra_core::store::bolt::Bolt;
 use quorra_core::store::import::Feed;
 use quorra_core::store::live_import::{Origin, Phase, Step, Users};
-use quorra_core::time::Duration;
 
 use super::history::gone_back;
-use super::{INTERVAL, REVOKED_TTL, Session};
+use super::{REVOKED_TTL, Session};
 use crate::procedures::import::changes::Changes;
-use crate::procedures::import::concurrency::{both, within};
 use crate::procedures::import::endpoints::Endpoints;
 use crate::procedures::import::notes::SourceNotes;
-use crate::procedures::import::{Connection, Environment, Member, Source, Stop, old_copy};
-
-/// The limit for a request that shares its bandwidth with a download. The check of the source's history reads
-/// whole values, which can be large.
-const SHARED_LINK_TIMEOUT: Duration = Duration::from_secs(20);
-const USERS_DELAYED: &str = "the import uses the last known users and roles during its download";
+use crate::procedures::import::{Connection, Environment, Member, Stop, old_copy};
 
 fn damaged(error: impl Display) -> Stop {
     Stop::Failed(format!("cannot read the source's snapshot: {error}"))
 }
 
 impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
-    /// Updates the users of an outdated copy, which serves serializable reads until a snapshot replaces it.
-    async fn update_users(&mut self, source: &Source<'_, E>) -> Result<(), Stop> {
-        if self.link.phase() == Phase::Loading {
-            return Ok(());
-        }
-        if let Some(users) = self.access.follow_without_passwords(source).await? {
-            // A source that was wiped just now would disable authentication on the copy.
-            if let Err(stop) = self.check_history_of(source).await {
-                self.access.loaded(self.link.inspect().await?.users);
-                return Err(stop);
-            }
-            // A step clears the problem, but the copy is still outdated.
-            let problem = self.link.report().progress.problem.clone();
-            self.link.step(users.step()).await?;
-            self.link.problem(&problem).await?;
-        }
-        self.link.record(|seen| seen.are_users_unknown = false).await
-    }
-
-    /// Like [`Self::update_users`], but uses the second connection, and the first only if that fails.
-    async fn update_users_during_download(
-        &mut self,
-        second: Option<&Source<'_, E>>,
-    ) -> Result<(), Stop> {
-        match self.update_users(second.unwrap_or(self.source)).await {
-            Err(Stop::Failed(_)) if second.is_some() => self.update_users(self.source).await,
-            outcome => outcome,
-        }
-    }
-
-    /// Downloads a snapshot of the source. That can take minutes, so the users are updated meanwhile.
-    async fn download(&mut self) -> Result<<E::Connection as Connection>::Snapshot, Stop> {
-        let (env, source, has_ended) = (self.env, self.source, Cell::new(false));
-        // On a slow link, requests on the download's connection wait behind its data.
-        let second = match self.link.phase() {
-            Phase::Loading => None,
-            _ => source.open_second(self.link.report()).await,
-        };
-        let second = second.map(|it| it.with_limit(SHARED_LINK_TIMEOUT));
-        // Wrap the result in `Ok`. Otherwise an error would make `both` drop `updating` in the middle of a
-        // request to the local member.
-        let downloading = async {
-            let snapshot = source.connection().snapshot().await;
-            has_ended.set(true);
-            Ok(snapshot)
-        };
-        let updating = async {
-            // This needs no waker, because `both` polls `updating` right after `downloading`.
-            let end = || poll_fn(|_| if has_ended.get() { Poll::Ready(()) } else { Poll::Pending });
-            let mut has_warned = false;
-            while within(env, INTERVAL, end()).await.is_none() {
-                match self.update_users_during_download(second.as_ref()).await {
-                    // A timeout must not end the load, which checks the source again after the download.
-                    Err(Stop::Failed(_)) if has_warned => {}
-                    Err(Stop::Failed(reason)) => {
-                        env.log(true, &format!("{USERS_DELAYED}: {reason}"));
-                        has_warned = true;
-                    }
-                    outcome => outcome?,
-                }
-            }
-            Ok::<_, Stop>(())
-        };
-        let (snapshot, ()) = both(downloading, updating).await?;
-        snapshot.map_err(|error| error.describe("download the source's snapshot"))
-    }
-
     /// Replaces the keys with a snapshot of the source, and returns the watch that continues it.
     pub(super) async fn load(&mut self) -> Result<Changes<'a, E>, Stop> {
         let (source, connection) = (self.source, self.source.connection());
         self.check_history().await?;
-        self.update_users(source).await?;
+        // Do this first, because keeping the old copy can fail for a long time.
+        if self.link.phase() != Phase::Loading {
+            self.update_users(source).await?;
+        }
         // The old copy may be discarded only if the source has all of its writes. That cannot be assumed in
         // the phase `Loading`: a complete copy returns to that phase only if its hash differed from the
         // source's.
@@ -124,7 +50,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
             warning: notes.encode(),
         };
         let changes = Changes::open(source, header.revision + 1).await?;
-        let snapshot = self.download().await?;
+        let snapshot = self.download(header.revision).await?;
         let bolt = Bolt::open(&snapshot).map_err(damaged)?;
         let mut feed = Feed::new(&bolt).map_err(damaged)?;
         let users = Users::of_snapshot(&bolt).map_err(damaged)?;

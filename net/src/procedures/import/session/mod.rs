@@ -7,6 +7,7 @@
 //! that attempt fails, the source is *released*: the alarm is disarmed. A *step* is a command of the import
 //! in this cluster's Raft log.
 
+mod download;
 mod finishing;
 mod history;
 mod loading;
