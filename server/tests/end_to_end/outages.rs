@@ -1,6 +1,7 @@
 //! Long-running subcommands while members restart, hang or are down.
 
 use std::fs;
+use std::sync::atomic::Ordering;
 
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -178,4 +179,37 @@ fn a_mirror_and_an_import_get_all_events_of_a_large_revision() {
 
     said(&from, "compact 104", 0);
     assert!(said(&from, &format!("make-mirror --rev 5 {to}"), 1).contains("without --rev"));
+}
+
+/// Only a snapshot has the passwords. Its first megabyte delays the import's other requests beyond their
+/// usual timeout, which must not cancel the download.
+#[test]
+fn an_import_gets_a_new_password_over_a_slow_link() {
+    let source = Cluster::start("slow-link-from", 1);
+    let from = source.endpoints();
+    for _ in 0..13 {
+        said(&from, &format!("put large {}", "v".repeat(100_000)), 0);
+    }
+    for command in
+        ["put large small", "user add root:secret", "user grant-role root root", "auth enable"]
+    {
+        said(&from, command, 0);
+    }
+    let (relay, is_slow) = relay::slow(&source.members[0]);
+    let file = source.path().join("password");
+    fs::write(&file, "secret").expect("the directory exists");
+    let flags = ["--import-from", &relay, "--import-password-file", &file.display().to_string()];
+    let mut imported = Cluster::new("slow-link-import", 1).with(&flags);
+    imported.members[0].start();
+    let logs_in = |user: &str| {
+        let output = quorractl(&imported.endpoints(), &["--user", user, "get", "large"]).0;
+        (output == "large\nsmall\n").then_some(())
+    };
+    wait_for("the import", || logs_in("root:secret"));
+
+    is_slow.store(true, Ordering::Relaxed);
+    for command in ["user add bob:new", "user grant-role bob root"] {
+        said(&from, &format!("--user root:secret {command}"), 0);
+    }
+    wait_for("the new password", || logs_in("bob:new"));
 }

@@ -2,9 +2,11 @@
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::thread;
+use std::time::Duration;
 
 use crate::cluster::Member;
 
@@ -130,4 +132,38 @@ pub(crate) fn delaying_after(trigger: &'static str, member: &Member) -> (String,
         });
     });
     (url, delay)
+}
+
+/// Starts a relay, and returns its URL. While the returned flag is set, each connection carries at most
+/// 160 kB/s from the member.
+pub(crate) fn slow(member: &Member) -> (String, Arc<AtomicBool>) {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let url = format!("http://{}", listener.local_addr().expect("it is bound"));
+    let (address, flag) = (member.client.address.clone(), Arc::new(AtomicBool::new(false)));
+    let is_slow = Arc::clone(&flag);
+    let serve = move |client: TcpStream| {
+        let Ok(server) = TcpStream::connect(&address) else { return };
+        thread::scope(|scope| {
+            scope.spawn(|| {
+                let _ended = io::copy(&mut &client, &mut &server);
+                let _closed = server.shutdown(Shutdown::Both);
+            });
+            let mut buffer = vec![0; 16_000];
+            while let Ok(size @ 1..) = (&server).read(&mut buffer)
+                && (&client).write_all(&buffer[..size]).is_ok()
+            {
+                if is_slow.load(Ordering::Relaxed) {
+                    thread::sleep(Duration::from_secs(size as u64) / 160_000);
+                }
+            }
+            let _closed = client.shutdown(Shutdown::Both);
+        });
+    };
+    thread::spawn(move || {
+        for client in listener.incoming().map_while(Result::ok) {
+            let serve = serve.clone();
+            thread::spawn(move || serve(client));
+        }
+    });
+    (url, flag)
 }

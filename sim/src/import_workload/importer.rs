@@ -3,7 +3,6 @@
 //! The driver is the task that reads from the source (the cluster being imported) on behalf of a member of
 //! the new cluster. The member sends it jobs, which report the import's state, and gets the next step back.
 
-use std::cell::Cell;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,7 +20,7 @@ use quorra_net::proto::{
 };
 
 use super::SOURCE;
-use super::rpc::{Channel, Dialer, Inbox, Report, Stream, decode, no_answer};
+use super::rpc::{Channel, Dialer, Inbox, Report, Stream, decode};
 use crate::chance::nanos;
 use crate::tasks::{self, Node};
 
@@ -40,8 +39,7 @@ pub(super) struct Flags {
     pub(super) is_source_old: bool,
     /// The revision whose deletions the source omits from watches, as etcd 3.4 can after a compaction.
     pub(super) omitted_deletions: Option<i64>,
-    /// How long the download of a snapshot takes. Meanwhile, other calls on its connection wait behind it, as
-    /// on a slow link.
+    /// How long the download of a snapshot takes.
     pub(super) download_time: Duration,
 }
 
@@ -99,14 +97,7 @@ impl Environment for Client {
         let mut channel = self.dialer.open(SOURCE + index);
         channel.has_password = self.flags.has_password;
         let Flags { is_source_old: is_old, omitted_deletions, download_time, .. } = self.flags;
-        Ok(SourceMember {
-            channel,
-            at: SOURCE + index,
-            is_old,
-            omitted_deletions,
-            download_time,
-            busy_until: Cell::new(0),
-        })
+        Ok(SourceMember { channel, at: SOURCE + index, is_old, omitted_deletions, download_time })
     }
 
     fn keep_copy(&self, checkpoint: disk::File, revision: i64) -> Result<String, String> {
@@ -129,12 +120,6 @@ struct SourceMember {
     is_old: bool,
     omitted_deletions: Option<i64>,
     download_time: Duration,
-    /// When the last download ends.
-    busy_until: Cell<u64>,
-}
-
-fn time_until(end: u64) -> Duration {
-    Duration::from_nanos(end.saturating_sub(tasks::now()))
 }
 
 fn without_checksum(file: Bytes) -> Bytes {
@@ -142,13 +127,12 @@ fn without_checksum(file: Bytes) -> Bytes {
 }
 
 impl SourceMember {
-    /// Begins a download, which occupies the connection for `download_time`.
+    /// Begins a download, which takes `download_time`.
     fn download(&self) -> impl Future<Output = Result<Bytes, CallError>> + use<> {
         let (download, end) = (self.channel.snapshot(), tasks::now() + nanos(self.download_time));
-        self.busy_until.set(end);
         async move {
             if tasks::now() < end {
-                madsim::time::sleep(time_until(end)).await;
+                madsim::time::sleep(Duration::from_nanos(end - tasks::now())).await;
             }
             download.await.map(without_checksum)
         }
@@ -175,13 +159,7 @@ impl Connection for SourceMember {
                 text: "unknown method".into(),
             });
         }
-        let (limit, delay) = (limit.min(KEEPALIVE_LIMIT), time_until(self.busy_until.get()));
-        if !delay.is_zero() {
-            madsim::time::sleep(delay.min(limit)).await;
-        }
-        if delay > limit {
-            return Err(no_answer("timed out"));
-        }
+        let limit = limit.min(KEEPALIVE_LIMIT);
         let mut message = self.channel.unary(method, &request.encode_to_vec(), limit).await?;
         if self.is_old && method.ends_with("/Alarm") {
             message = AlarmResponse { header: None, ..decode(message) }.encode_to_vec().into();

@@ -348,7 +348,7 @@ pub(super) async fn switch_auth(channel: &Channel, enables: bool) -> Option<()> 
 }
 
 /// Adds a user and a role of the same name, unless they exist.
-pub(super) async fn add_user(channel: &Channel, name: &str, password: &str) -> Option<()> {
+async fn add_user(channel: &Channel, name: &str, password: &str) -> Option<()> {
     let user =
         AuthUserAddRequest { name: name.into(), password: password.into(), ..Default::default() };
     channel.ask::<()>("Auth/UserAdd", user).await;

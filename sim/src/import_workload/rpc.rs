@@ -9,7 +9,6 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Poll, Waker};
 use std::time::Duration;
@@ -99,14 +98,11 @@ pub(super) fn no_answer(text: &str) -> CallError {
     CallError { code: None, text: text.into() }
 }
 
-#[derive(Default)]
 struct Route {
     from: usize,
     to: usize,
     wire: Mutex<Option<WireId>>,
     reached: OnceLock<Deployment>,
-    /// A snapshot download hangs on this connection, and all later calls wait behind it.
-    is_blocked: AtomicBool,
 }
 
 struct Request(Arc<Route>, Call, Stream);
@@ -127,7 +123,8 @@ impl Dialer {
 
     /// A connection to machine `to`. The first call opens it, and it does not reconnect if it breaks.
     pub(super) fn open(&self, to: usize) -> Channel {
-        let route = Route { from: self.place, to, ..Route::default() };
+        let route =
+            Route { from: self.place, to, wire: Mutex::new(None), reached: OnceLock::new() };
         Channel {
             route: Arc::new(route),
             mail: self.mail.clone(),
@@ -325,10 +322,7 @@ pub(super) struct Calls {
     pub(super) is_redirected: bool,
     /// An HTTP/2 proxy keeps the tasks' connections open, and connects again if a server has closed its own.
     pub(super) is_proxied: bool,
-    /// The next connection of an importer that has no open call is closed, which resets this flag.
-    pub(super) closes_idle_connection: bool,
-    /// Calls of this method, such as `HashKV`, are dropped, so that they time out. A dropped `Snapshot` also
-    /// blocks its connection, as a download does on a slow link.
+    /// Calls of this method, such as `HashKV`, are dropped, so that they time out.
     pub(super) dropped_method: Option<&'static str>,
     pub(super) coverage: Coverage,
     mail: Mail,
@@ -349,7 +343,6 @@ impl Calls {
             importer_requests: 0,
             is_redirected: false,
             is_proxied: false,
-            closes_idle_connection: false,
             dropped_method: None,
             coverage: Coverage::default(),
             mail,
@@ -374,10 +367,6 @@ impl Calls {
         for request in requests {
             let Request(route, call, _) = &request;
             if self.dropped_method.is_some_and(|method| call.target.ends_with(method)) {
-                route.is_blocked.fetch_or(call.target.ends_with("/Snapshot"), Ordering::Relaxed);
-                continue;
-            }
-            if route.is_blocked.load(Ordering::Relaxed) {
                 continue;
             }
             let is_importer = route.from != CONSOLE;
@@ -468,10 +457,7 @@ impl Calls {
             {
                 talk.cancel(token);
             }
-            let is_held = Arc::strong_count(route) > 1;
-            let is_used = !calls.is_empty()
-                || is_held
-                    && (route.from == CONSOLE || !std::mem::take(&mut self.closes_idle_connection));
+            let is_used = !calls.is_empty() || Arc::strong_count(route) > 1;
             if !is_used {
                 wires.close(*wire, 0);
             }

@@ -8,7 +8,7 @@ use quorra_net::proto::{RequestOpKind as Op, *};
 
 use super::clients::{LOCK, TTL_MAX};
 use super::importer::Flags;
-use super::operator::{Act, PATIENCE, SOURCE_ID, add_user, command, switch_auth};
+use super::operator::{Act, PATIENCE, SOURCE_ID, command, switch_auth};
 use super::rpc::{Dialer, ROOT};
 use super::{COPY, ImportWorld, MILLISECOND, SECOND, SOURCE};
 use crate::case::Case;
@@ -228,7 +228,7 @@ fn a_copy_that_differs_is_not_followed_again_while_downloads_fail() {
         }
 
         // The outdated copy still serves serializable reads, so it must learn of new permissions. It does not
-        // wait for the download, which blocks its connection, to time out.
+        // wait for the download to time out.
         for _ in 0..4 {
             let was_enabled = world.checker.source().access.is_enabled;
             world.act(Act::SwitchAuth)?;
@@ -250,24 +250,8 @@ fn a_copy_that_differs_is_not_followed_again_while_downloads_fail() {
     });
 }
 
-/// The import tries to open a second connection for the users, but does not need it.
-#[test]
-fn a_reload_completes_while_new_connections_lead_to_another_cluster() {
-    run(async |world| {
-        omit_a_deletion(world, &["new"]).await?;
-        world.calls.is_redirected = true;
-        let is_same = |it: &ImportWorld| it.copy_view().keys == it.checker.source().keys;
-        // The next comparison finds the difference.
-        assert!(world.wait_until(660 * SECOND, is_same).await?);
-        world.await_phase(Phase::Following).await?;
-        world.calls.is_redirected = false;
-        assert_eq!(world.finish().await?, Phase::Finished);
-        Ok(())
-    });
-}
-
 /// Starts an import from a source with authentication, and makes it begin a reload. The download takes 50
-/// seconds, and blocks its connection.
+/// seconds.
 async fn begin_slow_reload(world: &mut ImportWorld) -> Verdict {
     world.repeat("auth enable", async |it| switch_auth(&it.open(SOURCE), true).await).await?;
     let download_time = std::time::Duration::from_secs(50);
@@ -283,96 +267,40 @@ async fn begin_slow_reload(world: &mut ImportWorld) -> Verdict {
     world.wait(3 * SECOND).await
 }
 
-/// Closes the connection over which a reload reads the users. The other one always has an open watch.
-async fn close_second_connection(world: &mut ImportWorld) -> Verdict {
-    world.calls.closes_idle_connection = true;
-    assert!(world.wait_until(5 * SECOND, |it| !it.calls.closes_idle_connection).await?);
-    Ok(())
-}
-
 async fn is_copy_readable(world: &mut ImportWorld) -> Result<bool, Violation> {
     let request = RangeRequest { key: "key".into(), serializable: true, ..Default::default() };
     world.perform(async |it| it.open(COPY).ask::<()>("KV/Range", request).await.is_some()).await
 }
 
 #[test]
-fn users_follow_during_a_slow_reload_after_the_second_connection_was_lost() {
+fn a_reload_rejects_reads_once_the_source_rejects_the_imports_password() {
     run(async |world| {
         begin_slow_reload(world).await?;
-        let revision = world.copy_view().revision;
-        for is_enabled in [false, true] {
-            close_second_connection(world).await?;
-            let switch = async move |it: Dialer| switch_auth(&it.open(SOURCE), is_enabled).await;
-            world.repeat("a switch of auth", switch).await?;
-            let has_switched = |it: &ImportWorld| it.copy_view().access.is_enabled == is_enabled;
-            assert!(world.wait_until(4 * SECOND, has_switched).await?);
-        }
-        assert_eq!(world.copy_view().revision, revision, "the download is still running");
-        assert!(world.wait_until(PATIENCE, |it| it.copy_view().copied > revision).await?);
-        Ok(())
-    });
-}
-
-#[test]
-fn a_slow_reload_rejects_reads_if_the_source_rejects_the_second_connection() {
-    for is_lost in [false, true] {
-        run(async |world| {
-            begin_slow_reload(world).await?;
-            assert!(is_copy_readable(world).await?);
-            if is_lost {
-                close_second_connection(world).await?;
-            }
-            let change = async |it: Dialer| {
-                let (name, password) = (ROOT.into(), "unknown to the import".into());
-                let request =
-                    AuthUserChangePasswordRequest { name, password, ..Default::default() };
-                it.open(SOURCE).ask::<()>("Auth/UserChangePassword", request).await
-            };
-            world.repeat("a new password", change).await?;
-            world.wait(15 * SECOND).await?;
-            assert!(!is_copy_readable(world).await?);
-            Ok(())
-        });
-    }
-}
-
-/// Behind an HTTP/2 proxy, even a connection that was checked can reach the wiped source.
-#[test]
-fn a_source_that_is_wiped_during_a_reload_does_not_disable_authentication() {
-    for is_proxied in [false, true] {
-        run(async |world| {
-            begin_slow_reload(world).await?;
-            let keys = world.copy_view().keys.clone();
-            world.calls.is_proxied = is_proxied;
-            world.checker.is_source_gone = true;
-            world.remove(world.source.clone());
-            world.deploy_source(SOURCE_ID, None)?;
-            assert!(!world.wait_until(PATIENCE, |it| !it.copy_view().access.is_enabled).await?);
-            assert_eq!(world.copy_view().keys, keys);
-            Ok(())
-        });
-    }
-}
-
-/// Other requests on that connection time out, which ends the session and cancels the first download.
-#[test]
-fn a_new_password_arrives_although_its_download_blocks_the_connection() {
-    run(async |world| {
-        let add = async |it: Dialer| add_user(&it.open(SOURCE), "ann", "old").await;
-        world.repeat("a new user", add).await?;
-        let download_time = std::time::Duration::from_secs(20);
-        world.deploy_import(world.copy.clone(), Flags { download_time, ..world.flags() })?;
-        world.await_phase(Phase::Following).await?;
-        let old = world.copy_view().passwords.clone();
+        assert!(is_copy_readable(world).await?);
         let change = async |it: Dialer| {
-            let (name, password) = ("ann".into(), "new".into());
+            let (name, password) = (ROOT.into(), "unknown to the import".into());
             let request = AuthUserChangePasswordRequest { name, password, ..Default::default() };
             it.open(SOURCE).ask::<()>("Auth/UserChangePassword", request).await
         };
         world.repeat("a new password", change).await?;
-        assert!(world.wait_until(60 * SECOND, |it| it.copy_view().passwords != old).await?);
-        assert_eq!(world.copy_view().passwords, world.checker.source().passwords);
-        assert_eq!(world.finish().await?, Phase::Finished);
+        world.wait(4 * SECOND).await?;
+        assert!(!is_copy_readable(world).await?);
+        Ok(())
+    });
+}
+
+/// Behind an HTTP/2 proxy, the connection that was checked reaches the wiped source.
+#[test]
+fn a_source_that_is_wiped_during_a_reload_does_not_disable_authentication() {
+    run(async |world| {
+        begin_slow_reload(world).await?;
+        let keys = world.copy_view().keys.clone();
+        world.calls.is_proxied = true;
+        world.checker.is_source_gone = true;
+        world.remove(world.source.clone());
+        world.deploy_source(SOURCE_ID, None)?;
+        assert!(!world.wait_until(PATIENCE, |it| !it.copy_view().access.is_enabled).await?);
+        assert_eq!(world.copy_view().keys, keys);
         Ok(())
     });
 }

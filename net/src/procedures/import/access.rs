@@ -7,7 +7,6 @@
 use std::pin::Pin;
 
 use quorra_core::plant::Bug;
-use quorra_core::replica::ImportReport;
 use quorra_core::store::live_import::Users;
 use quorra_core::time::{Duration, Instant};
 
@@ -30,19 +29,16 @@ type Download<'a> = Pin<Box<dyn Future<Output = Result<Users, CallError>> + 'a>>
 pub(super) struct DownloadPace {
     due: Instant,
     last_duration: Duration,
-    /// The last download that was begun has not succeeded.
-    is_unfinished: bool,
 }
 
 impl DownloadPace {
     pub(super) fn new(now: Instant) -> Self {
-        Self { due: now, last_duration: Duration::ZERO, is_unfinished: false }
+        Self { due: now, last_duration: Duration::ZERO }
     }
 
     /// Bases the pause on the shorter of the last two downloads. Otherwise a stall on either side would delay
     /// the next download by `PAUSE_FACTOR` times the stall, and an old password would stay valid that long.
     fn on_success(&mut self, began: Instant, now: Instant) {
-        self.is_unfinished = false;
         let duration = now.since(began);
         let shorter = duration.min(std::mem::replace(&mut self.last_duration, duration));
         self.due = self.due.max(now + shorter.saturating_mul(PAUSE_FACTOR));
@@ -82,64 +78,51 @@ impl<'a, E: Environment> Access<'a, E> {
     }
 
     /// Reads what has changed, without waiting for a download. Returns the users if they have changed.
-    pub(super) async fn follow(&mut self, report: &ImportReport) -> Result<Option<Users>, Stop> {
-        let Some((users, revision)) = self.read_changes(self.source).await? else {
-            return Ok(None);
-        };
-        let is_due = self.download.is_none() && self.pace.due <= self.source.env().now();
-        if is_due && lacks_passwords(&users, revision) {
-            let pause = if revision.is_some() { DOWNLOAD_PAUSE } else { BLIND_DOWNLOAD_PAUSE };
-            self.begin_download(report, pause).await;
-        }
-        Ok(self.replace(users))
+    pub(super) async fn follow(&mut self) -> Result<Option<Users>, Stop> {
+        self.read_changes(true).await
     }
 
     /// Like [`Self::follow`], for use while the caller downloads a snapshot itself. It cancels a running
-    /// download, whose passwords are older than that snapshot's. `source` may be a second connection.
-    pub(super) async fn follow_without_passwords(
-        &mut self,
-        source: &Source<'_, E>,
-    ) -> Result<Option<Users>, Stop> {
+    /// download, whose passwords are older than that snapshot's.
+    pub(super) async fn follow_without_passwords(&mut self) -> Result<Option<Users>, Stop> {
         self.download = None;
-        Ok(self.read_changes(source).await?.and_then(|(users, _)| self.replace(users)))
+        self.read_changes(false).await
     }
 
-    /// The current users and the source's auth revision. None if it is too early to list them again.
-    async fn read_changes(
-        &mut self,
-        source: &Source<'_, E>,
-    ) -> Result<Option<(Users, Option<u64>)>, Stop> {
-        let env = source.env();
+    async fn read_changes(&mut self, may_download: bool) -> Result<Option<Users>, Stop> {
+        let env = self.source.env();
         let downloaded = self.take_download().await;
         let is_recent = |at| env.now() < at + LISTING_INTERVAL;
         let listed = self.listed.filter(|_| downloaded.is_none());
         if listed.is_some_and(|((_, revision), at)| revision.is_none() && is_recent(at)) {
             return Ok(None);
         }
-        let (is_enabled, revision) = source.auth_status().await?;
+        let (is_enabled, revision) = self.source.auth_status().await?;
         let mut users = downloaded.unwrap_or_else(|| self.users.clone());
         let status = (is_enabled || Bug::MissedAuthEnable.is_planted(), revision);
         // List the users again after a download too: the snapshot may contain one that has been deleted
         // since.
         if revision.is_none() || listed.is_none_or(|(known, _)| known != status) {
-            users = listed_on(source, &users, is_enabled).await?;
+            users = self.listed_on(&users, is_enabled).await?;
             self.listed = Some((status, env.now()));
         }
-        Ok(Some((users, revision)))
+        if may_download
+            && lacks_passwords(&users, revision)
+            && self.download.is_none()
+            && self.pace.due <= env.now()
+        {
+            let pause = if revision.is_some() { DOWNLOAD_PAUSE } else { BLIND_DOWNLOAD_PAUSE };
+            self.pace.due = env.now() + pause;
+            self.download = Some((Box::pin(self.source.connection().users()), env.now()));
+        }
+        Ok(self.replace(users))
     }
 
-    /// Begins a download of the passwords. The next one waits for at least `pause`.
-    async fn begin_download(&mut self, report: &ImportReport, pause: Duration) {
-        let env = self.source.env();
-        self.pace.due = env.now() + pause;
-        // On a slow link, other requests time out behind a download, which ends the session and cancels the
-        // download. So the next attempt gets its own connection, or an old password would stay valid.
-        let second = match std::mem::replace(&mut self.pace.is_unfinished, true) {
-            true => self.source.open_second(report).await,
-            false => None,
-        };
-        let download = second.as_ref().unwrap_or(self.source).connection().users();
-        self.download = Some((Box::pin(download), env.now()));
+    async fn listed_on(&self, users: &Users, is_enabled: bool) -> Result<Users, Stop> {
+        let listing = self.source.listing(is_enabled).await?;
+        users
+            .following(&listing)
+            .map_err(|rule| format!("cannot copy the source's users: {rule}").into())
     }
 
     async fn take_download(&mut self) -> Option<Users> {
@@ -165,25 +148,13 @@ impl<'a, E: Environment> Access<'a, E> {
         let mut users = self.users.clone();
         let is_same = revision.is_some_and(|it| users.are_from_revision(it));
         if !is_same || users.is_enabled() != is_enabled && !Bug::MissedAuthEnable.is_planted() {
-            users = listed_on(self.source, &users, is_enabled).await?;
+            users = self.listed_on(&users, is_enabled).await?;
         }
         if lacks_passwords(&users, revision) {
             users = self.source.connection().users().await.map_err(|error| failed(&error))?;
         }
         Ok(self.replace(users))
     }
-}
-
-/// These users with the changes that the source lists.
-async fn listed_on(
-    source: &Source<'_, impl Environment>,
-    users: &Users,
-    is_enabled: bool,
-) -> Result<Users, Stop> {
-    let listing = source.listing(is_enabled).await?;
-    users
-        .following(&listing)
-        .map_err(|rule| format!("cannot copy the source's users: {rule}").into())
 }
 
 /// Whether a password may have changed since the last snapshot.

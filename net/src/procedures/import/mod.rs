@@ -99,7 +99,7 @@ pub trait Environment {
 }
 
 /// One endpoint of the source. After its first successful call it never connects again, so the process
-/// that was checked gives all later responses.
+/// that was checked gives all later responses. Calls and watches must keep working during a download.
 pub trait Connection {
     /// See [`Events`].
     type Events: Events;

@@ -21,8 +21,8 @@ use crate::grpc::Code;
 use crate::proto::admin::{ImportRequest, ImportResponse};
 use crate::proto::*;
 
-/// The limit for hashing the source.
-const HASH_TIMEOUT: Duration = Duration::from_secs(300);
+/// The limit for hashing the source, and for reading values, which can be large.
+const BULK_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long an endpoint may take to answer before the next one is tried too.
 const HEAD_START: Duration = Duration::from_millis(400);
 pub(super) const LOWEST_KEY: Bytes = Bytes::from_static(&[0]);
@@ -86,8 +86,6 @@ pub(super) struct Alarms {
 pub struct Source<'a, E: Environment> {
     env: &'a E,
     connection: E::Connection,
-    /// The endpoint's position in `--import-from`. None for a URL that is not listed there.
-    index: Option<usize>,
     /// The expected cluster ID, or zero if any cluster will do.
     cluster: u64,
     /// The timeout of one request.
@@ -114,7 +112,14 @@ impl<'a, E: Environment> Source<'a, E> {
             if index > 0 {
                 env.sleep(HEAD_START * u32::try_from(index.min(5)).unwrap_or_default()).await;
             }
-            Self::open_at(env, index, report).await
+            let connection = env.connect(index).await.map_err(|it| it.describe("log in"))?;
+            let cluster = report.map_or(0, |report| report.progress.origin.cluster);
+            let source = Self { env, connection, cluster, limit: TIMEOUT };
+            match report {
+                Some(report) => source.identify(report).await?,
+                None => source.header().await?,
+            };
+            Ok::<_, Stop>(source)
         };
         let indexes = 0..env.endpoints().len();
         let mut attempts = Vec::from_iter(indexes.map(|index| (index, Box::pin(attempt(index)))));
@@ -130,32 +135,6 @@ impl<'a, E: Environment> Source<'a, E> {
         Err(failure)
     }
 
-    async fn open_at(
-        env: &'a E,
-        index: usize,
-        report: Option<&ImportReport>,
-    ) -> Result<Self, Stop> {
-        let connection = env.connect(index).await.map_err(|it| it.describe("log in"))?;
-        let cluster = report.map_or(0, |report| report.progress.origin.cluster);
-        let source = Self { env, connection, index: Some(index), cluster, limit: TIMEOUT };
-        match report {
-            Some(report) => source.identify(report).await?,
-            None => source.header().await?,
-        };
-        Ok(source)
-    }
-
-    /// Opens another connection to the same endpoint. None if that fails.
-    ///
-    /// The address may now lead to a wiped or restored cluster with the same ID. So the new connection is used
-    /// only if its revision lies between those that this one reads just before and after it.
-    pub(super) async fn open_second(&self, report: &ImportReport) -> Option<Self> {
-        let second = Box::pin(Self::open_at(self.env, self.index?, Some(report))).await.ok()?;
-        let revision = async |source: &Self| source.header().await.ok().map(|it| it.revision);
-        let (before, between) = (revision(self).await?, revision(&second).await?);
-        (before..=revision(self).await?).contains(&between).then_some(second)
-    }
-
     /// Bypasses a load balancer in `--import-from` by logging in at a URL that a source member advertises.
     ///
     /// From this host such a URL may lead to another cluster, so it is used only if it lists the current
@@ -165,8 +144,7 @@ impl<'a, E: Environment> Source<'a, E> {
         let urls = SourceNotes::of(origin).member_urls;
         for url in urls.iter().filter(|url| may_stand_in(url, &env.endpoints())) {
             let Some(connection) = env.connect_to(url).await else { continue };
-            let source =
-                Self { env, connection, index: None, cluster: origin.cluster, limit: TIMEOUT };
+            let source = Self { env, connection, cluster: origin.cluster, limit: TIMEOUT };
             if source.alarms(fences).await.is_ok_and(|it| it.own.contains(&fences.current())) {
                 return Some(source);
             }
@@ -253,9 +231,9 @@ impl<'a, E: Environment> Source<'a, E> {
     ) -> Result<Option<Witness>, Stop> {
         let request =
             RangeRequest { key: key.clone(), revision, serializable: true, ..Default::default() };
-        match self.ask::<RangeResponse>("KV/Range", &request).await {
-            Ok(response) => {
-                let found = response.kvs.into_iter().next().map(pair_of);
+        match self.connection.call("etcdserverpb.KV/Range", &request, BULK_TIMEOUT).await {
+            Ok(RangeResponse { kvs, .. }) => {
+                let found = kvs.into_iter().next().map(pair_of);
                 Ok(Some(Witness::new(request.key, found.as_ref())))
             }
             Err(error) if error.says(COMPACTED) => Ok(None),
@@ -340,14 +318,14 @@ impl<'a, E: Environment> Source<'a, E> {
 
     pub(super) async fn hash(&self) -> Result<HashKvResponse, Stop> {
         let (method, request) = ("etcdserverpb.Maintenance/HashKV", HashKvRequest { revision: 0 });
-        let response = self.connection.call(method, &request, HASH_TIMEOUT).await;
+        let response = self.connection.call(method, &request, BULK_TIMEOUT).await;
         response.map_err(|error| error.describe("hash the source"))
     }
 
     /// None if the source does not have that revision's history. Members report that as out of range.
     pub(super) async fn hash_at(&self, revision: i64) -> Result<Option<HashKvResponse>, Stop> {
         let (method, request) = ("etcdserverpb.Maintenance/HashKV", HashKvRequest { revision });
-        in_range(self.connection.call(method, &request, HASH_TIMEOUT).await, "hash the source")
+        in_range(self.connection.call(method, &request, BULK_TIMEOUT).await, "hash the source")
     }
 
     /// Up to `limit` keys from `key` on. None if the source does not have that revision.
@@ -365,7 +343,7 @@ impl<'a, E: Environment> Source<'a, E> {
             serializable: true,
             ..Default::default()
         };
-        let response = self.connection.call("etcdserverpb.KV/Range", &request, HASH_TIMEOUT).await;
+        let response = self.connection.call("etcdserverpb.KV/Range", &request, BULK_TIMEOUT).await;
         in_range(response, "read the source's keys")
     }
 

@@ -23,7 +23,7 @@ use super::events::{Events, Task};
 use crate::storage::bolt_file::Snapshot;
 use crate::storage::disk::Paths;
 use crate::transport::client::{self, Request};
-use crate::transport::grpc::{self, Call, Dialer, Endpoint, Failover, Kind};
+use crate::transport::grpc::{self, Call, Dialer, Endpoint, Failover, Kind, Progress};
 use crate::transport::tls::ClientTls;
 use crate::util::password_file;
 
@@ -90,7 +90,11 @@ impl Client {
     }
 
     fn member(&self, endpoint: &Endpoint) -> SourceMember {
-        SourceMember { failover: self.failover.at(endpoint), download: self.download.clone() }
+        SourceMember {
+            failover: self.failover.at(endpoint),
+            download: self.download.clone(),
+            progress: Progress::default(),
+        }
     }
 }
 
@@ -168,6 +172,7 @@ impl Environment for Client {
 pub(crate) struct SourceMember {
     failover: Failover,
     download: PathBuf,
+    progress: Progress,
 }
 
 /// Deletes a file when it is dropped, also if the download is canceled.
@@ -228,6 +233,7 @@ impl SourceMember {
             .map_err(unwritten)?;
         let method = "etcdserverpb.Maintenance/Snapshot";
         let mut call = self.stream(method, &SnapshotRequest {}, true).await?;
+        call.throttle(self.progress.clone());
         loop {
             let next =
                 async { call.next::<SnapshotResponse>().await.map_err(grpc::CallError::Refused) };
@@ -259,9 +265,10 @@ impl Connection for SourceMember {
         limit: Duration,
     ) -> Result<A, CallError> {
         // Box this large future, or it would enlarge the future of every caller.
-        let answer =
-            self.failover.within(limit, Box::pin(self.failover.ask(method, request, Kind::Read)));
-        let answer = answer.await.map_err(|error| self.failed(&error))?;
+        let asking = Box::pin(self.failover.ask(method, request, Kind::Read));
+        let answer = self.progress.within(limit, asking).await;
+        let answer = answer.unwrap_or_else(|| Err(self.failover.deadline()));
+        let answer = answer.map_err(|error| self.failed(&error))?;
         self.failover.stop_reconnecting();
         Ok(answer)
     }

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 use h2::client::ResponseFuture;
@@ -10,6 +11,7 @@ use http::HeaderMap;
 use prost::Message;
 use quorra_net::grpc::{Code, MessageReader, Status, is_content_type, put_prefix};
 
+use super::download::{Progress, Throttle};
 use super::keepalive::Activity;
 
 /// A call in progress. Dropping it cancels the call.
@@ -22,6 +24,7 @@ pub struct Call {
     message_bytes_max: usize,
     /// While a call holds this reference, its connection counts as in use and sends keepalive pings.
     activity: Arc<Activity>,
+    throttle: Option<Box<Throttle>>,
 }
 
 /// The state of the response.
@@ -49,7 +52,13 @@ impl Call {
             messages: VecDeque::new(),
             message_bytes_max,
             activity,
+            throttle: None,
         }
+    }
+
+    /// Keeps this call's response from delaying other calls on a slow link, and counts it in `progress`.
+    pub(crate) fn throttle(&mut self, progress: Progress) {
+        self.throttle = Some(Box::new(Throttle::new(progress, Instant::now())));
     }
 
     /// Sends a message, and closes the request stream if `last`. Data beyond the flow-control window is
@@ -99,8 +108,13 @@ impl Call {
                 Incoming::Body(body) => match body.data().await {
                     Some(Ok(bytes)) => {
                         self.activity.on_data();
-                        // This fails only if the call has ended, which the next read reports.
-                        let _over = body.flow_control().release_capacity(bytes.len());
+                        let capacity = match &mut self.throttle {
+                            Some(throttle) => throttle.on_data(Instant::now(), bytes.len()),
+                            None => bytes.len(),
+                        };
+                        // Release zero too, because only this makes h2 check whether a window update is due.
+                        // It fails only if the call has ended, which the next read reports.
+                        let _over = body.flow_control().release_capacity(capacity);
                         let messages = &mut self.messages;
                         let read = |message| messages.push_back(message);
                         match self.reader.read(&bytes, self.message_bytes_max, read) {

@@ -20,7 +20,7 @@ use crate::transport::tls::{self, ClientTls, ClientTlsOptions};
 use crate::transport::urls::{Scheme, Url};
 
 /// The HTTP/2 flow-control windows, per stream and per connection.
-const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+pub(super) const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 
 /// How connections are made, and when one counts as dead.
@@ -248,12 +248,13 @@ mod tests {
         let url = Endpoint::parse("127.0.0.1:2379", "http").expect("it is valid").url;
         let (near, far) = tokio::io::duplex(1 << 16);
         let client = async {
-            let connection = Connection::shake_hands(near, &url, &dialer, false).await.unwrap();
-            let mut call = connection.call("etcdserverpb.Maintenance/Snapshot", &[]).await.unwrap();
+            let connection = Connection::shake_hands(near, &url, &dialer, false).await;
+            let connection = connection.expect("the server accepts it");
+            let mut call = connection.call("any/Download", &[]).await.expect("it is open");
             for _ in 0..MESSAGES {
-                assert_eq!(call.next::<()>().await.unwrap(), Some(()));
+                assert_eq!(call.next::<()>().await.expect("it stays open"), Some(()));
             }
-            assert_eq!(call.next::<()>().await.unwrap_err().code, Code::Unavailable);
+            assert_eq!(call.next::<()>().await.expect_err("it is closed").code, Code::Unavailable);
         };
         wait(async { tokio::join!(client, serve_slowly(far)) });
     }

@@ -269,7 +269,8 @@ impl Failover {
         timeout(limit, asking).await.unwrap_or_else(|_| Err(self.deadline()))
     }
 
-    fn deadline(&self) -> CallError {
+    /// The error for a call that has timed out.
+    pub(crate) fn deadline(&self) -> CallError {
         CallError::Deadline(lock(&self.state.reason).clone())
     }
 

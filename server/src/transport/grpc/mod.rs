@@ -6,6 +6,7 @@
 
 mod call;
 mod connection;
+mod download;
 mod endpoint;
 mod failover;
 mod keepalive;
@@ -13,6 +14,7 @@ pub mod policy;
 
 pub use call::Call;
 pub use connection::{Connection, Dialer};
+pub(crate) use download::Progress;
 pub use endpoint::Endpoint;
 pub use failover::{CallError, Failover, Settings, wait};
 pub use policy::Kind;

@@ -8,7 +8,7 @@ use quorra_core::store::live_import::{Lineage, Phase};
 use super::Session;
 use crate::procedures::import::comparison::has_all_keys;
 use crate::procedures::import::lineage::Sample;
-use crate::procedures::import::{Environment, Member, Source, Stop, old_copy};
+use crate::procedures::import::{Environment, Member, Stop, old_copy};
 
 pub(super) fn gone_back(revision: i64, report: &ImportReport) -> Stop {
     Stop::Failed(format!(
@@ -70,33 +70,6 @@ impl<E: Environment, M: Member> Session<'_, '_, E, M> {
         };
         let advice = old_copy::advice(self.link.report());
         Err(Stop::Failed(format!("the source {finding} revision {copied}. {advice}")))
-    }
-
-    /// Like [`Self::check_history`], but for any connection and a complete copy. It records nothing, so another
-    /// cluster at a second connection does not stop the import for good.
-    pub(super) async fn check_history_of(&mut self, source: &Source<'_, E>) -> Result<(), Stop> {
-        let keys = self.link.inspect().await?.sample;
-        let sample = Sample { revision: self.link.report().revision, keys: &keys };
-        let revision = self.check_revision(source).await?;
-        let is_same = !self.link.seen().rules_out(revision, source.read_status().await?.raft_index)
-            && match sample.compare(source).await?.0 {
-                Lineage::Same => true,
-                Lineage::Different => sample.has_only_missed_changes(source, false).await?,
-                Lineage::Unknown => false,
-            };
-        match is_same {
-            true => Ok(()),
-            false => Err(Stop::Failed("the source may have been wiped or restored".into())),
-        }
-    }
-
-    /// Fails if the source is behind the copy. Otherwise returns its revision.
-    pub(super) async fn check_revision(&self, source: &Source<'_, E>) -> Result<i64, Stop> {
-        let revision = source.header().await?.revision;
-        match revision < self.link.report().revision {
-            true => Err(gone_back(revision, self.link.report())),
-            false => Ok(revision),
-        }
     }
 
     /// Records the source's Raft index and revision. A restore begins a new Raft log, so they reveal a later

@@ -23,10 +23,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
     pub(super) async fn load(&mut self) -> Result<Changes<'a, E>, Stop> {
         let (source, connection) = (self.source, self.source.connection());
         self.check_history().await?;
-        // Do this first, because keeping the old copy can fail for a long time.
-        if self.link.phase() != Phase::Loading {
-            self.update_users(source).await?;
-        }
+        self.update_users().await?;
         // The old copy may be discarded only if the source has all of its writes. That cannot be assumed in
         // the phase `Loading`: a complete copy returns to that phase only if its hash differed from the
         // source's.
@@ -50,7 +47,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
             warning: notes.encode(),
         };
         let changes = Changes::open(source, header.revision + 1).await?;
-        let snapshot = self.download(header.revision).await?;
+        let snapshot = self.download().await?;
         let bolt = Bolt::open(&snapshot).map_err(damaged)?;
         let mut feed = Feed::new(&bolt).map_err(damaged)?;
         let users = Users::of_snapshot(&bolt).map_err(damaged)?;
@@ -82,7 +79,7 @@ impl<'a, E: Environment, M: Member> Session<'a, '_, E, M> {
         }
         // Refresh the users before the copy becomes readable: after a long load, the snapshot's may be
         // outdated.
-        let users = self.access.follow(self.link.report()).await;
+        let users = self.access.follow().await;
         let is_same = source.header().await.is_ok_and(|it| it.revision >= feed.revision);
         let users = users.ok().filter(|_| is_same);
         if let Some(Some(users)) = &users {

@@ -202,7 +202,10 @@ impl<E: Environment, M: Member> Session<'_, '_, E, M> {
     /// Copies everything that the source has acknowledged until now. Fails if the
     /// source has been replaced since the session began.
     async fn catch_up(&mut self, changes: &mut Changes<'_, E>) -> Result<(), Stop> {
-        let revision = self.check_revision(self.source).await?;
+        let revision = self.source.header().await?.revision;
+        if revision < self.link.report().revision {
+            return Err(history::gone_back(revision, self.link.report()));
+        }
         self.copy(changes, Duration::ZERO).await?;
         self.copy_until(changes, revision).await
     }
@@ -315,7 +318,7 @@ impl<E: Environment, M: Member> Session<'_, '_, E, M> {
             self.is_proven |= comparisons.has_matched;
             if self.env.now() >= check_due {
                 self.copy_compaction(changes).await?;
-                let users = self.access.follow(self.link.report()).await?;
+                let users = self.access.follow().await?;
                 self.copy_users(users, changes).await?;
                 self.link.record(|seen| seen.are_users_unknown = false).await?;
                 // Look for another import's fence only if the source is idle. Listing alarms costs it a log
