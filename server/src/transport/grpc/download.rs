@@ -79,7 +79,8 @@ impl Throttle {
     /// Records received data, and returns how much capacity to release.
     pub(super) fn on_data(&mut self, now: Instant, bytes: usize) -> usize {
         self.progress.0.fetch_add(bytes as u64, Ordering::Relaxed);
-        let round_trip = *self.round_trip.get_or_insert(ROUND_TRIP_MAX.min(now - self.began));
+        let round_trip =
+            *self.round_trip.get_or_insert_with(|| ROUND_TRIP_MAX.min(now - self.began));
         self.arrivals.push_back((now, bytes));
         self.recent_bytes += bytes;
         while let Some(&(at, size)) = self.arrivals.front()
