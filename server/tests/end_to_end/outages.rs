@@ -213,3 +213,26 @@ fn an_import_gets_a_new_password_over_a_slow_link() {
     }
     wait_for("the new password", || logs_in("bob:new"));
 }
+
+/// The deletion makes one watch response of 3 MB, which takes longer than the import waits for a silent watch.
+#[test]
+fn an_import_gets_a_large_revision_over_a_slow_link() {
+    let source = Cluster::start("slow-revision-from", 1);
+    let from = source.endpoints();
+    for number in 0..26 {
+        said(&from, &format!("put k{number}{} v", "-".repeat(120_000)), 0);
+    }
+    said(&from, "put kz v", 0);
+    let (relay, is_slow) = relay::slow(&source.members[0]);
+    let mut imported = Cluster::new("slow-revision-import", 1).with(&["--import-from", &relay]);
+    imported.members[0].start();
+    let shows = |expected: &str| {
+        let (output, code) = quorractl(&imported.endpoints(), &["get", "kz", "--consistency=s"]);
+        (code == Some(0) && output == expected).then_some(())
+    };
+    wait_for("the import", || shows("kz\nv\n"));
+
+    is_slow.store(true, Ordering::Relaxed);
+    said(&from, "del --prefix k", 0);
+    wait_for("the deletion", || shows(""));
+}

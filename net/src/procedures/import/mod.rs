@@ -132,6 +132,8 @@ pub trait Connection {
 /// The responses of a watch. They are received and buffered while nobody waits for them.
 pub trait Events {
     /// The next response, or why the watch has ended. Dropping the future loses no response.
+    ///
+    /// While a large response arrives slowly, empty fragments show that the watch is alive.
     fn next(&mut self) -> impl Future<Output = Result<WatchResponse, String>>;
 }
 

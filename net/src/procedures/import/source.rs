@@ -21,8 +21,8 @@ use crate::grpc::Code;
 use crate::proto::admin::{ImportRequest, ImportResponse};
 use crate::proto::*;
 
-/// The limit for hashing the source, and for reading values, which can be large.
-const BULK_TIMEOUT: Duration = Duration::from_secs(300);
+/// The limit for hashing the source.
+const HASH_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long an endpoint may take to answer before the next one is tried too.
 const HEAD_START: Duration = Duration::from_millis(400);
 pub(super) const LOWEST_KEY: Bytes = Bytes::from_static(&[0]);
@@ -231,9 +231,9 @@ impl<'a, E: Environment> Source<'a, E> {
     ) -> Result<Option<Witness>, Stop> {
         let request =
             RangeRequest { key: key.clone(), revision, serializable: true, ..Default::default() };
-        match self.connection.call("etcdserverpb.KV/Range", &request, BULK_TIMEOUT).await {
-            Ok(RangeResponse { kvs, .. }) => {
-                let found = kvs.into_iter().next().map(pair_of);
+        match self.ask::<RangeResponse>("KV/Range", &request).await {
+            Ok(response) => {
+                let found = response.kvs.into_iter().next().map(pair_of);
                 Ok(Some(Witness::new(request.key, found.as_ref())))
             }
             Err(error) if error.says(COMPACTED) => Ok(None),
@@ -318,14 +318,14 @@ impl<'a, E: Environment> Source<'a, E> {
 
     pub(super) async fn hash(&self) -> Result<HashKvResponse, Stop> {
         let (method, request) = ("etcdserverpb.Maintenance/HashKV", HashKvRequest { revision: 0 });
-        let response = self.connection.call(method, &request, BULK_TIMEOUT).await;
+        let response = self.connection.call(method, &request, HASH_TIMEOUT).await;
         response.map_err(|error| error.describe("hash the source"))
     }
 
     /// None if the source does not have that revision's history. Members report that as out of range.
     pub(super) async fn hash_at(&self, revision: i64) -> Result<Option<HashKvResponse>, Stop> {
         let (method, request) = ("etcdserverpb.Maintenance/HashKV", HashKvRequest { revision });
-        in_range(self.connection.call(method, &request, BULK_TIMEOUT).await, "hash the source")
+        in_range(self.connection.call(method, &request, HASH_TIMEOUT).await, "hash the source")
     }
 
     /// Up to `limit` keys from `key` on. None if the source does not have that revision.
@@ -343,7 +343,7 @@ impl<'a, E: Environment> Source<'a, E> {
             serializable: true,
             ..Default::default()
         };
-        let response = self.connection.call("etcdserverpb.KV/Range", &request, BULK_TIMEOUT).await;
+        let response = self.connection.call("etcdserverpb.KV/Range", &request, HASH_TIMEOUT).await;
         in_range(response, "read the source's keys")
     }
 

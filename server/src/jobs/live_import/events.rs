@@ -1,6 +1,7 @@
 //! Receives and buffers the responses of a watch on the source, the etcd cluster that a live import copies.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use prost::Message;
 use quorra_net::procedures::import;
@@ -8,11 +9,14 @@ use quorra_net::proto::WatchResponse;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinHandle;
+use tokio::time::timeout;
 
 use crate::transport::grpc::Call;
 
 /// The limit on buffered events. Beyond it, backpressure leaves them at the source.
 const QUEUE_BYTES: u32 = 64 << 20;
+/// How often the import is told that a large response is still arriving.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 type Received = Result<(WatchResponse, OwnedSemaphorePermit), String>;
 
@@ -47,10 +51,16 @@ impl import::Events for Events {
 async fn read(mut call: Call, sender: UnboundedSender<Received>) {
     let room = Arc::new(Semaphore::new(QUEUE_BYTES as usize));
     loop {
-        let response = match call.next::<WatchResponse>().await {
-            Ok(Some(response)) => response,
-            Ok(None) => return,
-            Err(status) => return drop(sender.send(Err(status.message.into()))),
+        let before = call.received_bytes();
+        let response = match timeout(PROGRESS_INTERVAL, call.next::<WatchResponse>()).await {
+            Ok(Ok(Some(response))) => response,
+            Ok(Ok(None)) => return,
+            Ok(Err(status)) => return drop(sender.send(Err(status.message.into()))),
+            // On a slow link, one response can take longer than the import waits for a silent watch.
+            Err(_) if call.received_bytes() > before => {
+                WatchResponse { fragment: true, ..WatchResponse::default() }
+            }
+            Err(_) => continue,
         };
         let bytes = response.encoded_len() + size_of_val(response.events.as_slice());
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(QUEUE_BYTES);

@@ -23,7 +23,7 @@ use super::events::{Events, Task};
 use crate::storage::bolt_file::Snapshot;
 use crate::storage::disk::Paths;
 use crate::transport::client::{self, Request};
-use crate::transport::grpc::{self, Call, Dialer, Endpoint, Failover, Kind, Progress};
+use crate::transport::grpc::{self, Call, Dialer, Endpoint, Failover, Kind, busy_link};
 use crate::transport::tls::ClientTls;
 use crate::util::password_file;
 
@@ -90,11 +90,7 @@ impl Client {
     }
 
     fn member(&self, endpoint: &Endpoint) -> SourceMember {
-        SourceMember {
-            failover: self.failover.at(endpoint),
-            download: self.download.clone(),
-            progress: Progress::default(),
-        }
+        SourceMember { failover: self.failover.at(endpoint), download: self.download.clone() }
     }
 }
 
@@ -172,7 +168,6 @@ impl Environment for Client {
 pub(crate) struct SourceMember {
     failover: Failover,
     download: PathBuf,
-    progress: Progress,
 }
 
 /// Deletes a file when it is dropped, also if the download is canceled.
@@ -233,7 +228,7 @@ impl SourceMember {
             .map_err(unwritten)?;
         let method = "etcdserverpb.Maintenance/Snapshot";
         let mut call = self.stream(method, &SnapshotRequest {}, true).await?;
-        call.throttle(self.progress.clone());
+        call.throttle();
         loop {
             let next =
                 async { call.next::<SnapshotResponse>().await.map_err(grpc::CallError::Refused) };
@@ -266,7 +261,7 @@ impl Connection for SourceMember {
     ) -> Result<A, CallError> {
         // Box this large future, or it would enlarge the future of every caller.
         let asking = Box::pin(self.failover.ask(method, request, Kind::Read));
-        let answer = self.progress.within(limit, asking).await;
+        let answer = busy_link::within(limit, || self.failover.received_bytes(), asking).await;
         let answer = answer.unwrap_or_else(|| Err(self.failover.deadline()));
         let answer = answer.map_err(|error| self.failed(&error))?;
         self.failover.stop_reconnecting();

@@ -11,8 +11,8 @@ use http::HeaderMap;
 use prost::Message;
 use quorra_net::grpc::{Code, MessageReader, Status, is_content_type, put_prefix};
 
-use super::download::{Progress, Throttle};
 use super::keepalive::Activity;
+use super::throttle::Throttle;
 
 /// A call in progress. Dropping it cancels the call.
 #[derive(Debug)]
@@ -25,6 +25,7 @@ pub struct Call {
     /// While a call holds this reference, its connection counts as in use and sends keepalive pings.
     activity: Arc<Activity>,
     throttle: Option<Box<Throttle>>,
+    received_bytes: u64,
 }
 
 /// The state of the response.
@@ -53,12 +54,18 @@ impl Call {
             message_bytes_max,
             activity,
             throttle: None,
+            received_bytes: 0,
         }
     }
 
-    /// Keeps this call's response from delaying other calls on a slow link, and counts it in `progress`.
-    pub(crate) fn throttle(&mut self, progress: Progress) {
-        self.throttle = Some(Box::new(Throttle::new(progress, Instant::now())));
+    /// Keeps this call's response from delaying other calls on a slow link.
+    pub(crate) fn throttle(&mut self) {
+        self.throttle = Some(Box::new(Throttle::new(Instant::now())));
+    }
+
+    /// How many bytes of the response have been read, including those of an incomplete message.
+    pub(crate) fn received_bytes(&self) -> u64 {
+        self.received_bytes
     }
 
     /// Sends a message, and closes the request stream if `last`. Data beyond the flow-control window is
@@ -107,7 +114,8 @@ impl Call {
                 },
                 Incoming::Body(body) => match body.data().await {
                     Some(Ok(bytes)) => {
-                        self.activity.on_data();
+                        self.received_bytes += bytes.len() as u64;
+                        self.activity.on_data(bytes.len());
                         let capacity = match &mut self.throttle {
                             Some(throttle) => throttle.on_data(Instant::now(), bytes.len()),
                             None => bytes.len(),

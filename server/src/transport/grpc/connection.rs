@@ -22,6 +22,8 @@ use crate::transport::urls::{Scheme, Url};
 /// The HTTP/2 flow-control windows, per stream and per connection.
 pub(super) const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
+/// The largest HTTP/2 frame that a server may send.
+pub(super) const FRAME_BYTES: usize = 16 << 10;
 
 /// How connections are made, and when one counts as dead.
 #[derive(Clone, Debug)]
@@ -33,7 +35,7 @@ pub struct Dialer {
     /// The interval between keepalive pings while calls are open.
     pub keepalive_time: Duration,
     /// How long to wait for a ping's acknowledgment before closing the connection. The wait is repeated as
-    /// long as response data arrives.
+    /// long as calls read response data.
     pub keepalive_timeout: Duration,
     /// The maximum size of a response message.
     pub message_bytes_max: usize,
@@ -84,6 +86,11 @@ impl Connection {
     pub(super) fn has_outdated_tls(&self, dialer: &Dialer) -> bool {
         let both = self.tls.as_ref().zip(dialer.tls.as_ref());
         both.is_some_and(|(used, files)| !Arc::ptr_eq(used, &files.current()))
+    }
+
+    /// How many bytes of responses its calls have read.
+    pub(super) fn received_bytes(&self) -> u64 {
+        self.calls.upgrade().map_or(0, |activity| activity.received_bytes())
     }
 
     async fn dial(url: &Url, dialer: &Dialer, probes: bool) -> io::Result<Self> {

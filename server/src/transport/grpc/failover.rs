@@ -269,6 +269,11 @@ impl Failover {
         timeout(limit, asking).await.unwrap_or_else(|_| Err(self.deadline()))
     }
 
+    /// How many bytes of responses have been read over the open connections.
+    pub(crate) fn received_bytes(&self) -> u64 {
+        lock(&self.state.connections).iter().flatten().map(Connection::received_bytes).sum()
+    }
+
     /// The error for a call that has timed out.
     pub(crate) fn deadline(&self) -> CallError {
         CallError::Deadline(lock(&self.state.reason).clone())

@@ -2,7 +2,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use h2::{Ping, PingPong};
@@ -11,18 +11,17 @@ use tokio::time::{sleep, timeout};
 /// What the calls of one connection tell its keepalive task. Each open call holds a strong reference.
 #[derive(Debug, Default)]
 pub(super) struct Activity {
-    has_received: AtomicBool,
+    received_bytes: AtomicU64,
 }
 
 impl Activity {
-    /// Records that response data has arrived.
-    pub(super) fn on_data(&self) {
-        self.has_received.store(true, Ordering::Relaxed);
+    /// Records that a call has read response data.
+    pub(super) fn on_data(&self, bytes: usize) {
+        self.received_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// Whether data has arrived since this was last called.
-    fn take_received(&self) -> bool {
-        self.has_received.swap(false, Ordering::Relaxed)
+    pub(super) fn received_bytes(&self) -> u64 {
+        self.received_bytes.load(Ordering::Relaxed)
     }
 }
 
@@ -40,13 +39,13 @@ pub(super) async fn until_dead(
         if Arc::strong_count(&activity) == 1 {
             continue;
         }
-        activity.take_received();
         let mut acknowledgment = pin!(pings.ping(Ping::opaque()));
         loop {
+            let before = activity.received_bytes();
             match timeout(limit, &mut acknowledgment).await {
                 Ok(Ok(_)) => break,
                 // On a slow link, the acknowledgment waits behind a whole flow-control window of data.
-                Err(_) if activity.take_received() => {}
+                Err(_) if activity.received_bytes() > before => {}
                 Ok(Err(_)) | Err(_) => return,
             }
         }

@@ -4,17 +4,17 @@
 //! decides what is safe to retry, and at which endpoint. Unlike the member's event loop, this client uses
 //! tokio, because it waits for many things at once and is not on a hot path.
 
+pub(crate) mod busy_link;
 mod call;
 mod connection;
-mod download;
 mod endpoint;
 mod failover;
 mod keepalive;
 pub mod policy;
+mod throttle;
 
 pub use call::Call;
 pub use connection::{Connection, Dialer};
-pub(crate) use download::Progress;
 pub use endpoint::Endpoint;
 pub use failover::{CallError, Failover, Settings, wait};
 pub use policy::Kind;

@@ -1,56 +1,19 @@
 //! Lets other calls share a connection with a large download, also on a slow link.
 //!
 //! A server sends as much of a download as its flow-control window allows, and later responses wait behind
-//! that data. A [`Throttle`] shrinks the window to what the link delivers in a short time. But the first window
-//! is sent before the link's speed is known, so other calls also extend their timeouts with [`Progress`].
+//! that data. A [`Throttle`] shrinks the window to what the link delivers in a short time. The first window is
+//! sent before the link's speed is known, so other calls also need the timeout of [`super::busy_link`].
 
 use std::collections::VecDeque;
-use std::pin::pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use tokio::time::timeout;
-
-use super::connection::STREAM_WINDOW_BYTES;
+use super::connection::{FRAME_BYTES, STREAM_WINDOW_BYTES};
 
 const WINDOW_BYTES_MAX: usize = STREAM_WINDOW_BYTES as usize;
-/// The size of one HTTP/2 frame.
-const WINDOW_BYTES_MIN: usize = 16 << 10;
-/// How long other responses wait behind a download on a link without latency.
+/// How long other responses wait behind a download on a link without latency, unless one frame takes longer.
 const QUEUE_TIME: Duration = Duration::from_millis(250);
 /// A later first response is taken for a slow server, not for the link's latency.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
-
-/// How many bytes the downloads on one connection have received. Clones share the count.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Progress(Arc<AtomicU64>);
-
-impl Progress {
-    fn bytes(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
-    }
-
-    /// Waits for a call on the same connection. None if it times out.
-    ///
-    /// The timeout begins again while a download's data arrives that may be ahead of the response. That is at
-    /// most one window, so a call that hangs still times out during a long download.
-    pub(crate) async fn within<T>(
-        &self,
-        limit: Duration,
-        call: impl Future<Output = T>,
-    ) -> Option<T> {
-        let (mut call, end) = (pin!(call), self.bytes() + u64::from(STREAM_WINDOW_BYTES));
-        loop {
-            let before = self.bytes();
-            match timeout(limit, &mut call).await {
-                Ok(response) => return Some(response),
-                Err(_) if before < end && before < self.bytes() => {}
-                Err(_) => return None,
-            }
-        }
-    }
-}
 
 /// Sizes a download's flow-control window, by withholding the capacity of received data from the server.
 ///
@@ -59,7 +22,6 @@ impl Progress {
 /// because it is used more than once in that time.
 #[derive(Debug)]
 pub(super) struct Throttle {
-    progress: Progress,
     began: Instant,
     /// How long the first data took.
     round_trip: Option<Duration>,
@@ -71,14 +33,13 @@ pub(super) struct Throttle {
 }
 
 impl Throttle {
-    pub(super) fn new(progress: Progress, now: Instant) -> Self {
+    pub(super) fn new(now: Instant) -> Self {
         let (round_trip, arrivals, recent_bytes, withheld_bytes) = Default::default();
-        Self { progress, began: now, round_trip, arrivals, recent_bytes, withheld_bytes }
+        Self { began: now, round_trip, arrivals, recent_bytes, withheld_bytes }
     }
 
     /// Records received data, and returns how much capacity to release.
     pub(super) fn on_data(&mut self, now: Instant, bytes: usize) -> usize {
-        self.progress.0.fetch_add(bytes as u64, Ordering::Relaxed);
         let round_trip =
             *self.round_trip.get_or_insert_with(|| ROUND_TRIP_MAX.min(now - self.began));
         self.arrivals.push_back((now, bytes));
@@ -90,7 +51,7 @@ impl Throttle {
             self.arrivals.pop_front();
             self.recent_bytes -= size;
         }
-        let window = self.recent_bytes.clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX);
+        let window = self.recent_bytes.clamp(FRAME_BYTES, WINDOW_BYTES_MAX);
         let unreleased = self.withheld_bytes + bytes;
         self.withheld_bytes = unreleased.min(WINDOW_BYTES_MAX - window);
         unreleased - self.withheld_bytes
@@ -99,14 +60,9 @@ impl Throttle {
 
 #[cfg(test)]
 mod tests {
-    use std::future::{pending, poll_fn};
-    use std::task::Poll;
-
-    use super::super::wait;
     use super::*;
 
-    const FRAME_BYTES: u32 = 16 << 10;
-    const FRAMES_PER_WINDOW: u32 = STREAM_WINDOW_BYTES / FRAME_BYTES;
+    const FRAMES_PER_WINDOW: u32 = 64;
 
     /// A model of a download over a link with a queue.
     struct Link {
@@ -121,7 +77,7 @@ mod tests {
         fn new(round_trip: Duration) -> Self {
             let now = Instant::now();
             let frames = (0..FRAMES_PER_WINDOW).map(|_| now + round_trip).collect();
-            Self { throttle: Throttle::new(Progress::default(), now), round_trip, frames, now }
+            Self { throttle: Throttle::new(now), round_trip, frames, now }
         }
 
         /// Receives frames that each occupy the link for `frame_time`. Returns how long that takes.
@@ -130,8 +86,8 @@ mod tests {
             for _ in 0..count {
                 let earliest = self.frames.pop_front().expect("the window never closes");
                 self.now = self.now.max(earliest) + frame_time;
-                let released = self.throttle.on_data(self.now, FRAME_BYTES as usize);
-                let count = released / FRAME_BYTES as usize;
+                let released = self.throttle.on_data(self.now, FRAME_BYTES);
+                let count = released / FRAME_BYTES;
                 self.frames.extend((0..count).map(|_| self.now + self.round_trip));
             }
             self.now - began
@@ -152,23 +108,5 @@ mod tests {
                 assert!(queued <= Duration::from_millis(2_500), "{round_trip:?}: {queued:?}");
             }
         }
-    }
-
-    /// Whether a call succeeds whose response is behind this many frames of a download.
-    fn succeeds_behind(frames: u32) -> bool {
-        let (progress, end) = (Progress::default(), u64::from(frames * FRAME_BYTES));
-        let response = poll_fn(|_| {
-            let received = progress.0.fetch_add(FRAME_BYTES.into(), Ordering::Relaxed);
-            if received >= end { Poll::Ready(()) } else { Poll::Pending }
-        });
-        wait(progress.within(Duration::from_millis(1), response)).is_some()
-    }
-
-    #[test]
-    fn a_call_waits_behind_at_most_one_window_of_a_download() {
-        assert!(succeeds_behind(FRAMES_PER_WINDOW));
-        assert!(!succeeds_behind(10 * FRAMES_PER_WINDOW));
-        let without_download = Progress::default();
-        assert_eq!(wait(without_download.within(Duration::from_millis(1), pending::<()>())), None);
     }
 }
