@@ -1,7 +1,7 @@
 //! Receives and buffers the responses of a watch on the source, the etcd cluster that a live import copies.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use prost::Message;
 use quorra_net::procedures::import;
@@ -12,10 +12,11 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::transport::grpc::Call;
+use crate::transport::grpc::busy_link::StreamWait;
 
 /// The limit on buffered events. Beyond it, backpressure leaves them at the source.
 const QUEUE_BYTES: u32 = 64 << 20;
-/// How often the import is told that a large response is still arriving.
+/// How often the import is told that a slow link delays the next response.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 type Received = Result<(WatchResponse, OwnedSemaphorePermit), String>;
@@ -50,17 +51,20 @@ impl import::Events for Events {
 
 async fn read(mut call: Call, sender: UnboundedSender<Received>) {
     let room = Arc::new(Semaphore::new(QUEUE_BYTES as usize));
+    let (opened, mut wait) = (Instant::now(), StreamWait::default());
     loop {
-        let before = call.received_bytes();
         let response = match timeout(PROGRESS_INTERVAL, call.next::<WatchResponse>()).await {
             Ok(Ok(Some(response))) => response,
             Ok(Ok(None)) => return,
             Ok(Err(status)) => return drop(sender.send(Err(status.message.into()))),
-            // On a slow link, one response can take longer than the import waits for a silent watch.
-            Err(_) if call.received_bytes() > before => {
+            Err(_) => {
+                let link = call.received_by_connection();
+                if !wait.is_delayed(opened.elapsed(), call.received_bytes(), link) {
+                    continue;
+                }
+                // An empty fragment restarts the import's timeout for a silent watch.
                 WatchResponse { fragment: true, ..WatchResponse::default() }
             }
-            Err(_) => continue,
         };
         let bytes = response.encoded_len() + size_of_val(response.events.as_slice());
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(QUEUE_BYTES);

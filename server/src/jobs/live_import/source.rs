@@ -261,7 +261,7 @@ impl Connection for SourceMember {
     ) -> Result<A, CallError> {
         // Box this large future, or it would enlarge the future of every caller.
         let asking = Box::pin(self.failover.ask(method, request, Kind::Read));
-        let answer = busy_link::within(limit, || self.failover.received_bytes(), asking).await;
+        let answer = busy_link::within(limit, || self.failover.received(), asking).await;
         let answer = answer.unwrap_or_else(|| Err(self.failover.deadline()));
         let answer = answer.map_err(|error| self.failed(&error))?;
         self.failover.stop_reconnecting();

@@ -1,58 +1,110 @@
-//! A timeout for calls whose response may wait behind other data on a slow link.
+//! Timeouts for responses that may wait behind other data on a slow link.
+//!
+//! A server can hang in one call and still send data for others. So a wait is extended without limit only by
+//! data that must end: unary responses, or the rest of a stream's own message.
 
 use std::pin::pin;
 use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::connection::FRAME_BYTES;
+use super::keepalive::Received;
 
-/// The longest that a call waits on a busy link. A server can hang in one call and still serve others.
+/// How much must arrive within one timeout for the link to count as busy.
+const BUSY_BYTES: u64 = 16 << 10;
+/// The longest that a response waits behind the data of other streams, such as a watch or a download.
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
-/// Waits for a call. None if it times out.
+/// Waits for a unary call. None if it times out.
 ///
-/// The timeout restarts if the connection has received at least one full frame during it, for at most
-/// [`WAIT_MAX`] in all. `received` returns how many bytes the connection has received so far.
+/// The timeout restarts while the link is busy, unless `limit` is [`WAIT_MAX`] or more. `received` returns what
+/// the call's connection has received so far.
 pub(crate) async fn within<T>(
     limit: Duration,
-    received: impl Fn() -> u64,
+    received: impl Fn() -> Received,
     call: impl Future<Output = T>,
 ) -> Option<T> {
-    let (mut call, mut waited) = (pin!(call), Duration::ZERO);
+    let (mut call, mut wait) = (pin!(call), CallWait { waited: Duration::ZERO, seen: received() });
     loop {
-        let before = received();
-        if let Ok(response) = timeout(limit, &mut call).await {
-            return Some(response);
+        match timeout(limit, &mut call).await {
+            Ok(response) => return Some(response),
+            Err(_) if wait.continues(limit, received()) => {}
+            Err(_) => return None,
         }
-        waited += limit;
-        if waited >= WAIT_MAX || received() < before + FRAME_BYTES as u64 {
-            return None;
+    }
+}
+
+struct CallWait {
+    /// The time since the call began, or since unary responses last kept the link busy.
+    waited: Duration,
+    seen: Received,
+}
+
+impl CallWait {
+    /// Whether to wait again after a timeout of `limit`.
+    fn continues(&mut self, limit: Duration, received: Received) -> bool {
+        let before = std::mem::replace(&mut self.seen, received);
+        if received.unary_bytes >= before.unary_bytes + BUSY_BYTES {
+            self.waited = Duration::ZERO;
         }
+        self.waited += limit;
+        self.waited < WAIT_MAX && received.all_bytes >= before.all_bytes + BUSY_BYTES
+    }
+}
+
+/// Tells a stream whose next message is delayed by the link from one that is silent.
+#[derive(Default)]
+pub(crate) struct StreamWait {
+    stream_bytes: u64,
+    connection_bytes: u64,
+}
+
+impl StreamWait {
+    /// Whether the link has been busy since this last returned true, and that can explain the delay: either a
+    /// part of the message has arrived, or the stream is so new that its first messages may be queued.
+    pub(crate) fn is_delayed(&mut self, age: Duration, stream_bytes: u64, link: Received) -> bool {
+        let is_delayed = link.all_bytes >= self.connection_bytes + BUSY_BYTES
+            && (stream_bytes > self.stream_bytes || age < WAIT_MAX);
+        if is_delayed {
+            *self = Self { stream_bytes, connection_bytes: link.all_bytes };
+        }
+        is_delayed
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::cell::Cell;
-    use std::future::poll_fn;
-    use std::task::Poll;
-
-    use super::super::wait;
     use super::*;
 
-    /// Whether a call succeeds that takes many timeouts, while this much arrives each time that it is polled.
-    fn succeeds_while_receiving(bytes: u64) -> bool {
-        let polls = Cell::new(0);
-        let response = poll_fn(|_| {
-            polls.set(polls.get() + 1);
-            if polls.get() > 50 { Poll::Ready(()) } else { Poll::Pending }
-        });
-        wait(within(Duration::from_millis(1), || polls.get() * bytes, response)).is_some()
+    /// The seconds until a call times out, if these bytes arrive in each `limit`. None if it waits an hour.
+    fn seconds_until_timeout(limit: u64, streamed: u64, unary: u64) -> Option<u64> {
+        let mut wait = CallWait { waited: Duration::ZERO, seen: Received::default() };
+        let received = |n| Received { all_bytes: n * (streamed + unary), unary_bytes: n * unary };
+        (1..3_600 / limit)
+            .find(|n| !wait.continues(Duration::from_secs(limit), received(*n)))
+            .map(|n| n * limit)
     }
 
     #[test]
-    fn only_a_busy_link_extends_the_timeout() {
-        assert_eq!([0, 100, 20_000].map(succeeds_while_receiving), [false, false, true]);
+    fn only_a_busy_link_extends_a_timeout_and_only_unary_responses_do_so_without_limit() {
+        assert_eq!(seconds_until_timeout(5, 0, 0), Some(5));
+        assert_eq!(seconds_until_timeout(5, 1_000, 1_000), Some(5));
+        assert_eq!(seconds_until_timeout(5, 50_000, 1_000), Some(120));
+        assert_eq!(seconds_until_timeout(5, 0, 50_000), None);
+        assert_eq!(seconds_until_timeout(300, 0, 50_000), Some(300));
+    }
+
+    #[test]
+    fn a_stream_waits_for_its_own_data_and_at_first_for_that_of_others() {
+        let mut wait = StreamWait::default();
+        let mut is_delayed = |age, stream_bytes, all_bytes| {
+            let link = Received { all_bytes, unary_bytes: 0 };
+            wait.is_delayed(Duration::from_secs(age), stream_bytes, link)
+        };
+        assert!(!is_delayed(1, 0, 10_000));
+        assert!(is_delayed(2, 0, 20_000));
+        assert!(!is_delayed(3, 100, 20_100), "a trickle does not count");
+        assert!(is_delayed(200, 50_000, 70_000));
+        assert!(!is_delayed(201, 50_000, 900_000));
     }
 }

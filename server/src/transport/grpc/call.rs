@@ -11,7 +11,7 @@ use http::HeaderMap;
 use prost::Message;
 use quorra_net::grpc::{Code, MessageReader, Status, is_content_type, put_prefix};
 
-use super::keepalive::Activity;
+use super::keepalive::{Activity, Received};
 use super::throttle::Throttle;
 
 /// A call in progress. Dropping it cancels the call.
@@ -26,6 +26,7 @@ pub struct Call {
     activity: Arc<Activity>,
     throttle: Option<Box<Throttle>>,
     received_bytes: u64,
+    is_unary: bool,
 }
 
 /// The state of the response.
@@ -55,6 +56,7 @@ impl Call {
             activity,
             throttle: None,
             received_bytes: 0,
+            is_unary: false,
         }
     }
 
@@ -66,6 +68,11 @@ impl Call {
     /// How many bytes of the response have been read, including those of an incomplete message.
     pub(crate) fn received_bytes(&self) -> u64 {
         self.received_bytes
+    }
+
+    /// What all calls on this call's connection have received.
+    pub(crate) fn received_by_connection(&self) -> Received {
+        self.activity.received()
     }
 
     /// Sends a message, and closes the request stream if `last`. Data beyond the flow-control window is
@@ -96,6 +103,7 @@ impl Call {
     /// # Errors
     /// If the call fails, or ends without a message.
     pub async fn only<A: Message + Default>(&mut self) -> Result<A, Status> {
+        self.is_unary = true;
         let message = self.next().await?;
         // The status is in the trailers, after the message.
         while self.next_bytes().await?.is_some() {}
@@ -115,7 +123,7 @@ impl Call {
                 Incoming::Body(body) => match body.data().await {
                     Some(Ok(bytes)) => {
                         self.received_bytes += bytes.len() as u64;
-                        self.activity.on_data(bytes.len());
+                        self.activity.on_data(bytes.len() as u64, self.is_unary);
                         let capacity = match &mut self.throttle {
                             Some(throttle) => throttle.on_data(Instant::now(), bytes.len()),
                             None => bytes.len(),

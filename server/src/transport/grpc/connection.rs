@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use super::Call;
-use super::keepalive::{self, Activity};
+use super::keepalive::{self, Activity, Received};
 use crate::transport::client::ClientError;
 use crate::transport::dns::AsyncResolver;
 use crate::transport::tls::{self, ClientTls, ClientTlsOptions};
@@ -22,8 +22,6 @@ use crate::transport::urls::{Scheme, Url};
 /// The HTTP/2 flow-control windows, per stream and per connection.
 pub(super) const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
-/// The largest HTTP/2 frame that a server may send.
-pub(super) const FRAME_BYTES: usize = 16 << 10;
 
 /// How connections are made, and when one counts as dead.
 #[derive(Clone, Debug)]
@@ -88,9 +86,8 @@ impl Connection {
         both.is_some_and(|(used, files)| !Arc::ptr_eq(used, &files.current()))
     }
 
-    /// How many bytes of responses its calls have read.
-    pub(super) fn received_bytes(&self) -> u64 {
-        self.calls.upgrade().map_or(0, |activity| activity.received_bytes())
+    pub(super) fn received(&self) -> Received {
+        self.calls.upgrade().map(|activity| activity.received()).unwrap_or_default()
     }
 
     async fn dial(url: &Url, dialer: &Dialer, probes: bool) -> io::Result<Self> {

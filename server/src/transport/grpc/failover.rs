@@ -19,6 +19,7 @@ use quorra_net::proto::{
 };
 use tokio::time::{sleep, timeout};
 
+use super::keepalive::Received;
 use super::policy::{self, Attempt, Cause, Kind, PAUSE};
 use super::{Call, Connection, Dialer, Endpoint};
 use crate::transport::client::{ClientError, reason};
@@ -269,9 +270,10 @@ impl Failover {
         timeout(limit, asking).await.unwrap_or_else(|_| Err(self.deadline()))
     }
 
-    /// How many bytes of responses have been read over the open connections.
-    pub(crate) fn received_bytes(&self) -> u64 {
-        lock(&self.state.connections).iter().flatten().map(Connection::received_bytes).sum()
+    /// What the connection to the first endpoint has received.
+    pub(crate) fn received(&self) -> Received {
+        let connections = lock(&self.state.connections);
+        connections.first().and_then(Option::as_ref).map(Connection::received).unwrap_or_default()
     }
 
     /// The error for a call that has timed out.

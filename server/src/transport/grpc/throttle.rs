@@ -7,9 +7,11 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use super::connection::{FRAME_BYTES, STREAM_WINDOW_BYTES};
+use super::connection::STREAM_WINDOW_BYTES;
 
 const WINDOW_BYTES_MAX: usize = STREAM_WINDOW_BYTES as usize;
+/// The size of one HTTP/2 frame, which is the smallest window.
+const FRAME_BYTES: usize = 16 << 10;
 /// How long other responses wait behind a download on a link without latency, unless one frame takes longer.
 const QUEUE_TIME: Duration = Duration::from_millis(250);
 /// A later first response is taken for a slow server, not for the link's latency.
