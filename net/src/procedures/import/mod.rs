@@ -133,7 +133,7 @@ pub trait Connection {
 pub trait Events {
     /// The next response, or why the watch has ended. Dropping the future loses no response.
     ///
-    /// While a large response arrives slowly, empty fragments show that the watch is alive.
+    /// While a slow link delays a response, empty fragments show that the watch is alive.
     fn next(&mut self) -> impl Future<Output = Result<WatchResponse, String>>;
 }
 

@@ -8,17 +8,17 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::keepalive::Received;
+use super::activity::Received;
 
-/// How much must arrive within one timeout for the link to count as busy.
+/// How much must arrive in each [`BUSY_PERIOD`] for the link to count as busy.
 const BUSY_BYTES: u64 = 16 << 10;
+const BUSY_PERIOD: Duration = Duration::from_secs(5);
 /// The longest that a response waits behind the data of other streams, such as a watch or a download.
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// Waits for a unary call. None if it times out.
 ///
-/// The timeout restarts while the link is busy, unless `limit` is [`WAIT_MAX`] or more. `received` returns what
-/// the call's connection has received so far.
+/// The timeout restarts while the link is busy. `received` returns the counters of the call's connection.
 pub(crate) async fn within<T>(
     limit: Duration,
     received: impl Fn() -> Received,
@@ -44,15 +44,17 @@ impl CallWait {
     /// Whether to wait again after a timeout of `limit`.
     fn continues(&mut self, limit: Duration, received: Received) -> bool {
         let before = std::mem::replace(&mut self.seen, received);
-        if received.unary_bytes >= before.unary_bytes + BUSY_BYTES {
+        let busy_bytes = BUSY_BYTES * (limit.as_secs() / BUSY_PERIOD.as_secs()).max(1);
+        if received.unary_bytes >= before.unary_bytes + busy_bytes {
             self.waited = Duration::ZERO;
+            return true;
         }
         self.waited += limit;
-        self.waited < WAIT_MAX && received.all_bytes >= before.all_bytes + BUSY_BYTES
+        self.waited < WAIT_MAX && received.all_bytes >= before.all_bytes + busy_bytes
     }
 }
 
-/// Tells a stream whose next message is delayed by the link from one that is silent.
+/// Distinguishes a stream whose next message is delayed by the link from one that is silent.
 #[derive(Default)]
 pub(crate) struct StreamWait {
     stream_bytes: u64,
@@ -60,8 +62,8 @@ pub(crate) struct StreamWait {
 }
 
 impl StreamWait {
-    /// Whether the link has been busy since this last returned true, and that can explain the delay: either a
-    /// part of the message has arrived, or the stream is so new that its first messages may be queued.
+    /// Whether the link has been busy since this last returned true, and that can explain the delay: either
+    /// some of that data was the stream's own, or the stream is so new that its first messages may be queued.
     pub(crate) fn is_delayed(&mut self, age: Duration, stream_bytes: u64, link: Received) -> bool {
         let is_delayed = link.all_bytes >= self.connection_bytes + BUSY_BYTES
             && (stream_bytes > self.stream_bytes || age < WAIT_MAX);
@@ -91,7 +93,8 @@ mod tests {
         assert_eq!(seconds_until_timeout(5, 1_000, 1_000), Some(5));
         assert_eq!(seconds_until_timeout(5, 50_000, 1_000), Some(120));
         assert_eq!(seconds_until_timeout(5, 0, 50_000), None);
-        assert_eq!(seconds_until_timeout(300, 0, 50_000), Some(300));
+        assert_eq!(seconds_until_timeout(300, 6_000_000, 50_000), Some(300));
+        assert_eq!(seconds_until_timeout(300, 0, 6_000_000), None);
     }
 
     #[test]

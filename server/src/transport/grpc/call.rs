@@ -11,7 +11,7 @@ use http::HeaderMap;
 use prost::Message;
 use quorra_net::grpc::{Code, MessageReader, Status, is_content_type, put_prefix};
 
-use super::keepalive::{Activity, Received};
+use super::activity::{Activity, Received};
 use super::throttle::Throttle;
 
 /// A call in progress. Dropping it cancels the call.
@@ -70,7 +70,7 @@ impl Call {
         self.received_bytes
     }
 
-    /// What all calls on this call's connection have received.
+    /// What this call's connection has received, for all calls.
     pub(crate) fn received_by_connection(&self) -> Received {
         self.activity.received()
     }
@@ -123,7 +123,9 @@ impl Call {
                 Incoming::Body(body) => match body.data().await {
                     Some(Ok(bytes)) => {
                         self.received_bytes += bytes.len() as u64;
-                        self.activity.on_data(bytes.len() as u64, self.is_unary);
+                        if self.is_unary {
+                            self.activity.on_unary_data(bytes.len() as u64);
+                        }
                         let capacity = match &mut self.throttle {
                             Some(throttle) => throttle.on_data(Instant::now(), bytes.len()),
                             None => bytes.len(),

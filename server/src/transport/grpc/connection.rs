@@ -13,7 +13,8 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use super::Call;
-use super::keepalive::{self, Activity, Received};
+use super::activity::{Activity, Received};
+use super::keepalive;
 use crate::transport::client::ClientError;
 use crate::transport::dns::AsyncResolver;
 use crate::transport::tls::{self, ClientTls, ClientTlsOptions};
@@ -33,7 +34,7 @@ pub struct Dialer {
     /// The interval between keepalive pings while calls are open.
     pub keepalive_time: Duration,
     /// How long to wait for a ping's acknowledgment before closing the connection. The wait is repeated as
-    /// long as calls read response data.
+    /// long as other data arrives.
     pub keepalive_timeout: Duration,
     /// The maximum size of a response message.
     pub message_bytes_max: usize,
@@ -136,9 +137,9 @@ impl Connection {
             .enable_push(false)
             .initial_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
-        let shaken = builder.handshake::<_, Bytes>(stream).await;
-        let (requests, mut connection) = shaken.map_err(io::Error::other)?;
         let open = Arc::new(Activity::default());
+        let shaken = builder.handshake::<_, Bytes>(open.count(stream)).await;
+        let (requests, mut connection) = shaken.map_err(io::Error::other)?;
         let mut pings = connection.ping_pong().expect("nobody has taken it before");
         if probes {
             let answered = tokio::select! {
@@ -255,6 +256,11 @@ mod tests {
             let connection = Connection::shake_hands(near, &url, &dialer, false).await;
             let connection = connection.expect("the server accepts it");
             let mut call = connection.call("any/Download", &[]).await.expect("it is open");
+            // Data also counts while no call reads it.
+            while connection.received().all_bytes < 10 * MESSAGES as u64 {
+                assert_ne!(connection.calls.strong_count(), 1, "the keepalive task has ended");
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
             for _ in 0..MESSAGES {
                 assert_eq!(call.next::<()>().await.expect("it stays open"), Some(()));
             }

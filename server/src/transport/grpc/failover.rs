@@ -19,7 +19,7 @@ use quorra_net::proto::{
 };
 use tokio::time::{sleep, timeout};
 
-use super::keepalive::Received;
+use super::activity::Received;
 use super::policy::{self, Attempt, Cause, Kind, PAUSE};
 use super::{Call, Connection, Dialer, Endpoint};
 use crate::transport::client::{ClientError, reason};

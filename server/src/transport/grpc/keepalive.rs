@@ -2,46 +2,15 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use h2::{Ping, PingPong};
 use tokio::time::{sleep, timeout};
 
-/// What the calls of one connection have received. Each open call holds a strong reference.
-#[derive(Debug, Default)]
-pub(super) struct Activity {
-    all_bytes: AtomicU64,
-    unary_bytes: AtomicU64,
-}
+use super::activity::Activity;
 
-/// How much response data the calls of a connection have read.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Received {
-    pub(super) all_bytes: u64,
-    /// The part that belongs to unary calls, not to streams.
-    pub(super) unary_bytes: u64,
-}
-
-impl Activity {
-    /// Records that a call has read response data.
-    pub(super) fn on_data(&self, bytes: u64, is_unary: bool) {
-        self.all_bytes.fetch_add(bytes, Ordering::Relaxed);
-        if is_unary {
-            self.unary_bytes.fetch_add(bytes, Ordering::Relaxed);
-        }
-    }
-
-    pub(super) fn received(&self) -> Received {
-        Received {
-            all_bytes: self.all_bytes.load(Ordering::Relaxed),
-            unary_bytes: self.unary_bytes.load(Ordering::Relaxed),
-        }
-    }
-}
-
-/// Sends a ping after each `interval` while calls are open. Returns if neither its acknowledgment nor response
-/// data arrives within `limit`.
+/// Sends a ping after each `interval` while calls are open. Returns if neither its acknowledgment nor anything
+/// else arrives within `limit`.
 pub(super) async fn until_dead(
     mut pings: PingPong,
     activity: Arc<Activity>,

@@ -4,6 +4,7 @@
 //! decides what is safe to retry, and at which endpoint. Unlike the member's event loop, this client uses
 //! tokio, because it waits for many things at once and is not on a hot path.
 
+mod activity;
 pub(crate) mod busy_link;
 mod call;
 mod connection;
