@@ -52,6 +52,12 @@ pub fn overgrown(
     // After a restart, the log's base is the checkpoint, but the entries retained before it are still on
     // disk.
     let kept_from = Index(base.0.saturating_sub(knobs.entries_kept(status.member)));
+    // A backup ends with a command, not with a new leader's empty entry, and the WAL retains that command.
+    let last_command = ledger.iter().rev().find(|(_, entry)| !entry.payload.is_empty());
+    let kept_from = match last_command.filter(|_| replica.backups().is_some()) {
+        Some((index, _)) => kept_from.min(index.previous()),
+        None => kept_from,
+    };
     let needed: u64 = sizes(kept_from).map(|payload| payload as u64 + RECORD_BYTES).sum();
     let first_term = ledger.get(&kept_from).map_or(0, |entry| entry.term.0);
     let needed = needed + status.term.0.saturating_sub(first_term) * TERM_BYTES;
