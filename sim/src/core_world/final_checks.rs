@@ -9,7 +9,7 @@ use std::time::Duration;
 use quorra_core::format::Level;
 use quorra_core::identity::MemberId;
 use quorra_core::raft::Index;
-use quorra_core::replica::Replica;
+use quorra_core::replica::{Input, Replica};
 use quorra_core::store::membership::Change;
 
 use super::member::{Member, Standing};
@@ -389,6 +389,10 @@ impl CoreWorld {
             };
             if self.shared.is_stopping(seat) {
                 return format!("m{seat} was asked to stop, and has not");
+            }
+            let mut disk_inputs = member.process.iter().flat_map(|it| &it.inbox.disk);
+            if disk_inputs.any(|input| matches!(input, Input::Failed(..))) {
+                return format!("{} has not handled a failed disk write yet", member.id());
             }
             if follower.is_repairing() {
                 return format!("{} has not completed its self-repair", member.id());
