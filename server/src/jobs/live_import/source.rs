@@ -23,7 +23,7 @@ use super::events::{Events, Task};
 use crate::storage::bolt_file::Snapshot;
 use crate::storage::disk::Paths;
 use crate::transport::client::{self, Request};
-use crate::transport::grpc::{self, Call, Dialer, Endpoint, Failover, Kind, busy_link};
+use crate::transport::grpc::{self, Call, Dialer, Endpoint, Failover, Kind};
 use crate::transport::tls::ClientTls;
 use crate::util::password_file;
 
@@ -261,8 +261,7 @@ impl Connection for SourceMember {
     ) -> Result<A, CallError> {
         // Box this large future, or it would enlarge the future of every caller.
         let asking = Box::pin(self.failover.ask(method, request, Kind::Read));
-        let answer = busy_link::within(limit, || self.failover.received(), asking).await;
-        let answer = answer.unwrap_or_else(|| Err(self.failover.deadline()));
+        let answer = self.failover.within_busy_link(limit, asking).await;
         let answer = answer.map_err(|error| self.failed(&error))?;
         self.failover.stop_reconnecting();
         Ok(answer)

@@ -25,7 +25,7 @@ pub(crate) struct Received {
 }
 
 impl Activity {
-    /// Wraps the connection's socket, to count what arrives.
+    /// Wraps the connection's socket, to count what arrives. With TLS, it counts whole decrypted records.
     pub(super) fn count<S>(&self, socket: S) -> Counted<S> {
         Counted { socket, bytes: Arc::clone(&self.all_bytes) }
     }

@@ -1,7 +1,8 @@
 //! Timeouts for responses that may wait behind other data on a slow link.
 //!
-//! A server can hang in one call and still send data for others. So a wait is extended without limit only by
-//! data that must end: unary responses, or the rest of a stream's own message.
+//! A server can hang in one call and still send data for others. So other streams extend a wait only for a
+//! limited time. Unary responses, and the rest of a stream's own message, extend it as long as they keep the
+//! link busy.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::activity::Received;
+use super::connection::CONNECTION_WINDOW_BYTES;
 
 /// How much must arrive in each [`BUSY_PERIOD`] for the link to count as busy.
 const BUSY_BYTES: u64 = 16 << 10;
@@ -18,17 +20,19 @@ const WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// Waits for a unary call. None if it times out.
 ///
-/// The timeout restarts while the link is busy. `received` returns the counters of the call's connection.
-pub(crate) async fn within<T>(
+/// The timeout restarts while the link is busy, until `has_failed`. `received` returns the counters of the call's
+/// connection.
+pub(super) async fn within<T>(
     limit: Duration,
     received: impl Fn() -> Received,
+    has_failed: impl Fn() -> bool,
     call: impl Future<Output = T>,
 ) -> Option<T> {
-    let (mut call, mut wait) = (pin!(call), CallWait { waited: Duration::ZERO, seen: received() });
+    let (mut call, mut wait) = (pin!(call), CallWait::new(received()));
     loop {
         match timeout(limit, &mut call).await {
             Ok(response) => return Some(response),
-            Err(_) if wait.continues(limit, received()) => {}
+            Err(_) if !has_failed() && wait.continues(limit, received()) => {}
             Err(_) => return None,
         }
     }
@@ -37,20 +41,30 @@ pub(crate) async fn within<T>(
 struct CallWait {
     /// The time since the call began, or since unary responses last kept the link busy.
     waited: Duration,
+    /// What has arrived in that time. No more than the connection's window can be ahead of a response.
+    passed_bytes: u64,
     seen: Received,
 }
 
 impl CallWait {
+    fn new(seen: Received) -> Self {
+        Self { waited: Duration::ZERO, passed_bytes: 0, seen }
+    }
+
     /// Whether to wait again after a timeout of `limit`.
     fn continues(&mut self, limit: Duration, received: Received) -> bool {
         let before = std::mem::replace(&mut self.seen, received);
         let busy_bytes = BUSY_BYTES * (limit.as_secs() / BUSY_PERIOD.as_secs()).max(1);
         if received.unary_bytes >= before.unary_bytes + busy_bytes {
-            self.waited = Duration::ZERO;
+            *self = Self::new(received);
             return true;
         }
+        let bytes = received.all_bytes.saturating_sub(before.all_bytes);
         self.waited += limit;
-        self.waited < WAIT_MAX && received.all_bytes >= before.all_bytes + busy_bytes
+        self.passed_bytes += bytes;
+        bytes >= busy_bytes
+            && self.waited < WAIT_MAX
+            && self.passed_bytes < CONNECTION_WINDOW_BYTES.into()
     }
 }
 
@@ -80,7 +94,7 @@ mod tests {
 
     /// The seconds until a call times out, if these bytes arrive in each `limit`. None if it waits an hour.
     fn seconds_until_timeout(limit: u64, streamed: u64, unary: u64) -> Option<u64> {
-        let mut wait = CallWait { waited: Duration::ZERO, seen: Received::default() };
+        let mut wait = CallWait::new(Received::default());
         let received = |n| Received { all_bytes: n * (streamed + unary), unary_bytes: n * unary };
         (1..3_600 / limit)
             .find(|n| !wait.continues(Duration::from_secs(limit), received(*n)))
@@ -92,9 +106,24 @@ mod tests {
         assert_eq!(seconds_until_timeout(5, 0, 0), Some(5));
         assert_eq!(seconds_until_timeout(5, 1_000, 1_000), Some(5));
         assert_eq!(seconds_until_timeout(5, 50_000, 1_000), Some(120));
+        assert_eq!(seconds_until_timeout(5, 500_000, 0), Some(45));
+        assert_eq!(seconds_until_timeout(5, 5_000_000, 0), Some(5));
         assert_eq!(seconds_until_timeout(5, 0, 50_000), None);
         assert_eq!(seconds_until_timeout(300, 6_000_000, 50_000), Some(300));
         assert_eq!(seconds_until_timeout(300, 0, 6_000_000), None);
+    }
+
+    #[test]
+    fn a_call_that_the_server_has_refused_does_not_wait_for_a_busy_link() {
+        let looks = std::cell::Cell::new(0);
+        let received = || {
+            looks.set(looks.get() + 1);
+            assert!(looks.get() <= 3, "it still waits");
+            Received { all_bytes: looks.get() << 20, unary_bytes: looks.get() << 20 }
+        };
+        let (limit, call) = (Duration::from_millis(1), std::future::pending::<()>());
+        assert_eq!(super::super::wait(within(limit, received, || looks.get() == 3, call)), None);
+        assert_eq!(looks.get(), 3);
     }
 
     #[test]

@@ -22,7 +22,7 @@ use crate::transport::urls::{Scheme, Url};
 
 /// The HTTP/2 flow-control windows, per stream and per connection.
 pub(super) const STREAM_WINDOW_BYTES: u32 = 1 << 20;
-const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
+pub(super) const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 
 /// How connections are made, and when one counts as dead.
 #[derive(Clone, Debug)]

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -21,7 +21,7 @@ use tokio::time::{sleep, timeout};
 
 use super::activity::Received;
 use super::policy::{self, Attempt, Cause, Kind, PAUSE};
-use super::{Call, Connection, Dialer, Endpoint};
+use super::{Call, Connection, Dialer, Endpoint, busy_link};
 use crate::transport::client::{ClientError, reason};
 use crate::util::password_file::PasswordFile;
 
@@ -125,6 +125,8 @@ struct Contact {
     is_final: AtomicBool,
     /// Why the last endpoint gave no response.
     reason: Mutex<String>,
+    /// How many attempts have failed and were to be repeated.
+    failures: AtomicU64,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -270,14 +272,27 @@ impl Failover {
         timeout(limit, asking).await.unwrap_or_else(|_| Err(self.deadline()))
     }
 
+    /// Like [`Self::within`], but the timeout restarts while the link to the first endpoint is busy. It does
+    /// not once an attempt has failed, because then the server explains the delay, and not the link.
+    pub(crate) async fn within_busy_link<A>(
+        &self,
+        limit: Duration,
+        asking: impl Future<Output = Result<A, CallError>>,
+    ) -> Result<A, CallError> {
+        let failures = || self.state.failures.load(Ordering::Relaxed);
+        let before = failures();
+        let answer = busy_link::within(limit, || self.received(), || failures() > before, asking);
+        answer.await.unwrap_or_else(|| Err(self.deadline()))
+    }
+
     /// What the connection to the first endpoint has received.
-    pub(crate) fn received(&self) -> Received {
+    fn received(&self) -> Received {
         let connections = lock(&self.state.connections);
         connections.first().and_then(Option::as_ref).map(Connection::received).unwrap_or_default()
     }
 
     /// The error for a call that has timed out.
-    pub(crate) fn deadline(&self) -> CallError {
+    fn deadline(&self) -> CallError {
         CallError::Deadline(lock(&self.state.reason).clone())
     }
 
@@ -461,6 +476,7 @@ impl Failover {
     }
 
     fn note(&self, at: usize, reason: &str) {
+        self.state.failures.fetch_add(1, Ordering::Relaxed);
         *lock(&self.state.reason) = format!("{}: {reason}", self.endpoints[at]);
     }
 
