@@ -289,6 +289,34 @@ fn a_reload_rejects_reads_once_the_source_rejects_the_imports_password() {
     });
 }
 
+/// A member that is cut off from its cluster still sends its snapshot, but fails requests that need a quorum.
+#[test]
+fn a_download_survives_a_short_failure_of_its_member_but_not_a_long_one() {
+    for (is_reload, seconds) in [(false, 15), (false, 40), (true, 15), (true, 40)] {
+        run(async |world| {
+            world.is_source_old = false;
+            if is_reload {
+                begin_slow_reload(world).await?;
+            } else {
+                let download_time = std::time::Duration::from_secs(50);
+                world
+                    .deploy_import(world.copy.clone(), Flags { download_time, ..world.flags() })?;
+                world.wait(6 * SECOND).await?;
+            }
+            write(world, &["newest"], &[]).await?;
+            world.calls.dropped_method = Some(if is_reload { "AuthStatus" } else { "KV/Range" });
+            world.wait(seconds * SECOND).await?;
+            world.calls.dropped_method = None;
+            let is_loaded =
+                |it: &ImportWorld| it.copy_view().keys.iter().any(|it| it.key == "newest");
+            let was_completed = world.wait_until((60 - seconds) * SECOND, is_loaded).await?;
+            assert_eq!(was_completed, seconds < 30, "{is_reload}, {seconds}");
+            assert!(world.wait_until(PATIENCE, is_loaded).await?);
+            Ok(())
+        });
+    }
+}
+
 /// Behind an HTTP/2 proxy, the connection that was checked reaches the wiped source.
 #[test]
 fn a_source_that_is_wiped_during_a_reload_does_not_disable_authentication() {
