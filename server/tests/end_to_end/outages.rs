@@ -236,3 +236,27 @@ fn an_import_gets_a_large_revision_over_a_slow_link() {
     said(&from, "del --prefix k", 0);
     wait_for("the deletion", || shows(""));
 }
+
+/// The value takes longer to arrive than one check of the fenced source waits for it.
+#[test]
+fn an_import_lists_a_large_slipped_write_over_a_slow_link() {
+    let source = Cluster::start("slow-slip-from", 1);
+    let from = source.endpoints();
+    said(&from, "put old v", 0);
+    let (relay, is_slow) = relay::slow(&source.members[0]);
+    let mut imported = Cluster::new("slow-slip-import", 1).with(&["--import-from", &relay]);
+    imported.members[0].start();
+    let to = imported.endpoints();
+    wait_for("the import", || (quorractl(&to, &["get", "old"]).0 == "old\nv\n").then_some(()));
+    said(&to, "import finish", 0);
+
+    is_slow.store(true, Ordering::Relaxed);
+    let value = "v".repeat(125_000);
+    wait_for("a write before the fence returns", || {
+        said(&from, "alarm disarm", 0);
+        (quorractl(&from, &["put", "forgotten", &value]).1 == Some(0)).then_some(())
+    });
+    let status = || quorractl(&to, &["import", "status"]).0;
+    wait_for("its key", || status().contains("forgotten").then_some(()));
+    wait_for("the fence", || said(&from, "alarm list", 0).contains("CORRUPT").then_some(()));
+}

@@ -54,6 +54,12 @@ impl Witness {
         }
     }
 
+    /// The key as a read without values describes it.
+    #[must_use]
+    pub fn without_value(self) -> Self {
+        if self.exists() { Self { value_hash: hash::of_block(&[]), ..self } } else { self }
+    }
+
     /// The revision of the key's last change. Zero if it does not exist.
     #[must_use]
     pub fn mod_revision(&self) -> i64 {

@@ -20,7 +20,8 @@ pub(super) struct Changes<'a, E: Environment> {
     pub(super) start: i64,
     /// The newest revision that the source has reported.
     pub(super) source_revision: i64,
-    source: &'a Source<'a, E>,
+    env: &'a E,
+    endpoint: String,
     events: <E::Connection as Connection>::Events,
     /// The changes that were received but not returned yet. They always form complete revisions.
     pending: VecDeque<Pair>,
@@ -29,10 +30,11 @@ pub(super) struct Changes<'a, E: Environment> {
 }
 
 impl<'a, E: Environment> Changes<'a, E> {
-    pub(super) async fn open(source: &'a Source<'a, E>, start: i64) -> Result<Self, Stop> {
+    pub(super) async fn open(source: &Source<'a, E>, start: i64) -> Result<Self, Stop> {
         let events = source.watch(Bytes::from_static(&[0]), start).await?;
         let (pending, fragments) = Default::default();
-        Ok(Self { start, source_revision: start - 1, source, events, pending, fragments })
+        let (env, endpoint) = (source.env(), source.connection().endpoint());
+        Ok(Self { start, source_revision: start - 1, env, endpoint, events, pending, fragments })
     }
 
     /// The next whole revisions after this one. Empty if none arrives in time.
@@ -54,7 +56,7 @@ impl<'a, E: Environment> Changes<'a, E> {
                 pairs.extend(pair);
             }
             let patience = if pairs.is_empty() { patience } else { Duration::ZERO };
-            match within(self.source.env(), patience, self.events.next()).await {
+            match within(self.env, patience, self.events.next()).await {
                 Some(received) => self.receive(received)?,
                 None => return Ok(pairs),
             }
@@ -70,7 +72,7 @@ impl<'a, E: Environment> Changes<'a, E> {
             }
             Ok(response) if !response.canceled => response,
             Ok(WatchResponse { cancel_reason: reason, .. }) | Err(reason) => {
-                let endpoint = self.source.connection().endpoint();
+                let endpoint = &self.endpoint;
                 return Err(
                     format!("the watch on the source {endpoint} has ended: {reason}").into()
                 );

@@ -15,21 +15,31 @@ use super::{Environment, Source, Stop};
 const CURRENT: i64 = 0;
 
 /// Some keys as the copy had them at `revision`.
-#[derive(Clone, Copy)]
-pub(super) struct Sample<'a> {
-    pub(super) revision: i64,
-    pub(super) keys: &'a [Witness],
+pub(super) struct Sample {
+    revision: i64,
+    keys: Vec<Witness>,
+    has_values: bool,
 }
 
-impl Sample<'_> {
+impl Sample {
+    pub(super) fn new(revision: i64, keys: &[Witness]) -> Self {
+        Self { revision, keys: keys.to_vec(), has_values: true }
+    }
+
+    /// The same sample, for a comparison that reads only the keys' revisions.
+    pub(super) fn without_values(&self) -> Self {
+        let keys = self.keys.iter().cloned().map(Witness::without_value).collect();
+        Self { revision: self.revision, keys, has_values: false }
+    }
+
     /// Compares the sample with the source. The flag is false if the source has compacted the sample's
     /// revision, so that its current keys were compared.
     pub(super) async fn compare<E: Environment>(
-        self,
+        &self,
         source: &Source<'_, E>,
     ) -> Result<(Lineage, bool), Stop> {
         Ok(match self.read(source, self.revision).await? {
-            Some(found) => (Lineage::at_same_revision(self.keys, &found), true),
+            Some(found) => (Lineage::at_same_revision(&self.keys, &found), true),
             None => (self.compare_current(source, self.revision).await?, false),
         })
     }
@@ -37,7 +47,7 @@ impl Sample<'_> {
     /// Whether omitted deletions explain every difference between the sample and the source.
     /// `may_be_partial` is true if the copy may have only a part of its last revision.
     pub(super) async fn has_only_missed_changes<E: Environment>(
-        self,
+        &self,
         source: &Source<'_, E>,
         may_be_partial: bool,
     ) -> Result<bool, Stop> {
@@ -57,7 +67,7 @@ impl Sample<'_> {
             // A deletion is omitted only if its revision is compacted, and then so is the deleted version.
             let is_omitted = ours.exists()
                 && !before.exists()
-                && source.witness(&ours.key, ours.mod_revision()).await?.is_none();
+                && source.witness(&ours.key, ours.mod_revision(), true).await?.is_none();
             if !is_omitted {
                 return Ok(false);
             }
@@ -67,22 +77,24 @@ impl Sample<'_> {
 
     /// Compares the sample with the source's current keys, which may have changed after `revision`.
     async fn compare_current<E: Environment>(
-        self,
+        &self,
         source: &Source<'_, E>,
         revision: i64,
     ) -> Result<Lineage, Stop> {
         let found = self.read(source, CURRENT).await?;
         Ok(found
-            .map_or(Lineage::Unknown, |it| Lineage::at_later_revision(revision, self.keys, &it)))
+            .map_or(Lineage::Unknown, |it| Lineage::at_later_revision(revision, &self.keys, &it)))
     }
 
     /// The sample's keys as the source had them at `revision`. None if that revision is compacted.
     async fn read<E: Environment>(
-        self,
+        &self,
         source: &Source<'_, E>,
         revision: i64,
     ) -> Result<Option<Vec<Witness>>, Stop> {
-        let found = all(self.keys.iter().map(|ours| source.witness(&ours.key, revision))).await?;
+        let found =
+            all(self.keys.iter().map(|ours| source.witness(&ours.key, revision, self.has_values)))
+                .await?;
         Ok(found.into_iter().collect())
     }
 }

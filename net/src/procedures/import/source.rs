@@ -228,9 +228,11 @@ impl<'a, E: Environment> Source<'a, E> {
         &self,
         key: &Bytes,
         revision: i64,
+        with_value: bool,
     ) -> Result<Option<Witness>, Stop> {
+        let (key, keys_only) = (key.clone(), !with_value);
         let request =
-            RangeRequest { key: key.clone(), revision, serializable: true, ..Default::default() };
+            RangeRequest { key, revision, keys_only, serializable: true, ..Default::default() };
         match self.ask::<RangeResponse>("KV/Range", &request).await {
             Ok(response) => {
                 let found = response.kvs.into_iter().next().map(pair_of);

@@ -7,7 +7,8 @@
 //! After `finish` it raises the fence again if it was disarmed, records the writes that slipped through,
 //! and reads how long imported leases have left. After `abort` it removes a fence that arrives late.
 //!
-//! The limits below add up to less than the five seconds within which a lost fence is raised again.
+//! The limits below add up to less than the five seconds within which a lost fence is raised again. A slow
+//! link that is busy with values extends them.
 
 use std::collections::BTreeMap;
 
@@ -48,8 +49,8 @@ pub(super) async fn run<E: Environment, M: Member>(
         return link.exchange(ImportNext::Report).await;
     };
     let (seen, listed) = (state.observed.clone(), state.switch_revision);
-    let mut watch =
-        Watch { env, link, state, seen, listed, ends: BTreeMap::new(), metrics_due: env.now() };
+    let (ends, metrics_due) = (BTreeMap::new(), env.now());
+    let mut watch = Watch { env, link, state, seen, listed, changes: None, ends, metrics_due };
     let mut connected = None;
     loop {
         let was_connected = connected.is_some();
@@ -71,7 +72,7 @@ pub(super) async fn run<E: Environment, M: Member>(
     }
 }
 
-struct Watch<'a, 'l, E, M> {
+struct Watch<'a, 'l, E: Environment, M> {
     env: &'a E,
     link: &'a mut Link<'l, E, M>,
     /// The replicated state at the time when this leader started checking.
@@ -79,6 +80,8 @@ struct Watch<'a, 'l, E, M> {
     seen: Observation,
     /// The keys of slipped writes were read up to this revision.
     listed: i64,
+    /// Delivers the later ones. It stays open between checks, because a large write can take longer than one.
+    changes: Option<Changes<'a, E>>,
     /// When each live lease expires at the source, and whether it has been renewed there.
     ends: BTreeMap<LeaseId, (Instant, bool)>,
     metrics_due: Instant,
@@ -87,6 +90,10 @@ struct Watch<'a, 'l, E, M> {
 impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
     /// Keeps the connection only if the check succeeds.
     async fn check(&mut self, connected: &mut Option<Source<'a, E>>) -> Result<(), Stop> {
+        let is_new = connected.is_none();
+        if is_new {
+            self.changes = None;
+        }
         let source = match connected.take() {
             Some(source) => source,
             None => self.connect().await?,
@@ -95,7 +102,7 @@ impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
             source.release_all(self.link.report().fences()).await?;
             self.link.exchange(ImportNext::Answered(Vec::new())).await?;
         } else {
-            self.keep_fence(&source).await?;
+            self.keep_fence(&source, is_new).await?;
             let left = self.read_leases(&source).await?;
             // Check the revision before using the TTLs: a cluster that has replaced the source would report
             // all leases as gone.
@@ -129,11 +136,12 @@ impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
         Ok(Source::open(self.env, Some(self.link.report())).await?.with_limit(TIMEOUT))
     }
 
-    async fn keep_fence(&mut self, source: &Source<'_, E>) -> Result<(), Stop> {
+    /// `is_new` is true if no check has passed on this connection yet.
+    async fn keep_fence(&mut self, source: &Source<'_, E>, is_new: bool) -> Result<(), Stop> {
         let fences = self.link.report().fences();
         let alarms = source.alarms(fences).await?;
         if alarms.own.is_empty() {
-            self.recognize(source).await?;
+            self.recognize(source, is_new).await?;
         }
         // This is the real source: it was just recognized, or has an alarm with this import's random ID.
         (self.seen.is_replaced, self.seen.has_other_fence) = (false, alarms.has_other);
@@ -165,7 +173,10 @@ impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
 
     /// Fails unless the responding cluster, which lacks the fence, is the source and not a wiped or restored
     /// replacement.
-    async fn recognize(&mut self, source: &Source<'_, E>) -> Result<(), Stop> {
+    ///
+    /// The source accepts writes meanwhile, and values can take long on a slow link. So on a connection that
+    /// had the fence in the previous check, it is enough that the keys have the right revisions.
+    async fn recognize(&mut self, source: &Source<'_, E>, is_new: bool) -> Result<(), Stop> {
         let SourceWatch { switch_revision, ref sample, .. } = self.state;
         let revision = source.identify(self.link.report()).await?.revision;
         // The flag is sticky, because a replacement would pass this check once its revision and Raft index
@@ -173,7 +184,11 @@ impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
         self.seen.is_replaced |= revision < switch_revision
             || self.seen.rules_out(revision, source.read_status().await?.raft_index);
         if !self.seen.is_replaced {
-            match (Sample { revision: switch_revision, keys: sample }).compare(source).await?.0 {
+            let sample = Sample::new(switch_revision, sample);
+            if !is_new && sample.without_values().compare(source).await?.0 == Lineage::Same {
+                return Ok(());
+            }
+            match sample.compare(source).await?.0 {
                 Lineage::Same => return Ok(()),
                 Lineage::Different => self.seen.is_replaced = true,
                 Lineage::Unknown => {}
@@ -213,7 +228,7 @@ impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
 
     async fn record_slipped_writes(
         &mut self,
-        source: &Source<'_, E>,
+        source: &Source<'a, E>,
         revision: i64,
     ) -> Result<(), Stop> {
         if self.lacks_keys(revision) {
@@ -237,11 +252,14 @@ impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
 
     async fn read_slipped_keys(
         &mut self,
-        source: &Source<'_, E>,
+        source: &Source<'a, E>,
         revision: i64,
     ) -> Result<(), Stop> {
         let until = self.env.now() + BUDGET;
-        let mut changes = Changes::open(source, self.listed + 1).await?;
+        let mut changes = match self.changes.take() {
+            Some(changes) => changes,
+            None => Changes::open(source, self.listed + 1).await?,
+        };
         while self.lacks_keys(revision) && self.env.now() < until {
             let keys = match changes.after(self.listed, BUDGET).await {
                 Ok(pairs) => {
@@ -263,6 +281,7 @@ impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
                 }
             }
         }
+        self.changes = self.lacks_keys(revision).then_some(changes);
         Ok(())
     }
 }

@@ -38,7 +38,7 @@ impl<E: Environment, M: Member> Session<'_, '_, E, M> {
             || seen.rules_out(revision, self.source.read_status().await?.raft_index);
         // Record it before the next requests, which may fail until the source has grown.
         self.link.record(|seen| seen.is_replaced = is_replaced).await?;
-        let compared = Sample { revision: copied, keys: &sample };
+        let compared = Sample::new(copied, &sample);
         let (mut lineage, mut is_exact) = compared.compare(self.source).await?;
         // A copy that rejects a change returns to the phase `Loading`, possibly in the middle of a revision.
         let may_be_partial = self.link.phase() == Phase::Loading && copied > 1;
