@@ -7,6 +7,7 @@
 //! left with only a part of its last revision.
 
 use quorra_core::store::live_import::{Lineage, Witness};
+use quorra_core::time::Duration;
 
 use super::concurrency::all;
 use super::{Environment, Source, Stop};
@@ -26,10 +27,26 @@ impl Sample {
         Self { revision, keys: keys.to_vec(), has_values: true }
     }
 
-    /// The same sample, for a comparison that reads only the keys' revisions.
-    pub(super) fn without_values(&self) -> Self {
+    /// A quicker comparison for slow links: whether the source has the revisions of all keys, and as many of
+    /// their values as arrive within `budget`.
+    pub(super) async fn matches_within<E: Environment>(
+        &self,
+        source: &Source<'_, E>,
+        budget: Duration,
+    ) -> Result<bool, Stop> {
         let keys = self.keys.iter().cloned().map(Witness::without_value).collect();
-        Self { revision: self.revision, keys, has_values: false }
+        let revisions = Self { revision: self.revision, keys, has_values: false };
+        if revisions.compare(source).await?.0 != Lineage::Same {
+            return Ok(false);
+        }
+        let until = source.env().now() + budget;
+        // Read one at a time, or the next request would wait behind the unread values.
+        for key in self.keys.chunks(1).take_while(|_| source.env().now() < until) {
+            if Self::new(self.revision, key).compare(source).await?.0 == Lineage::Different {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Compares the sample with the source. The flag is false if the source has compacted the sample's

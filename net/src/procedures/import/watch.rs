@@ -31,7 +31,7 @@ use super::{Connection, Environment, Member, Source, Stop};
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The limit for one request. After it, the other endpoints are tried.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// The time that one check may spend on each of these: slipped writes, leases and metrics.
+/// The time that one check may spend on each of these: sampled values, slipped writes, leases and metrics.
 const BUDGET: Duration = Duration::from_millis(500);
 const METRICS_INTERVAL: Duration = Duration::from_secs(5);
 /// A lease counts as renewed if its expiry has moved at least this much later since the previous check. The
@@ -175,7 +175,7 @@ impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
     /// replacement.
     ///
     /// The source accepts writes meanwhile, and values can take long on a slow link. So on a connection that
-    /// had the fence in the previous check, it is enough that the keys have the right revisions.
+    /// had the fence in the previous check, the values are compared only as far as `BUDGET` allows.
     async fn recognize(&mut self, source: &Source<'_, E>, is_new: bool) -> Result<(), Stop> {
         let SourceWatch { switch_revision, ref sample, .. } = self.state;
         let revision = source.identify(self.link.report()).await?.revision;
@@ -185,7 +185,7 @@ impl<'a, E: Environment, M: Member> Watch<'a, '_, E, M> {
             || self.seen.rules_out(revision, source.read_status().await?.raft_index);
         if !self.seen.is_replaced {
             let sample = Sample::new(switch_revision, sample);
-            if !is_new && sample.without_values().compare(source).await?.0 == Lineage::Same {
+            if !is_new && sample.matches_within(source, BUDGET).await? {
                 return Ok(());
             }
             match sample.compare(source).await?.0 {
