@@ -292,9 +292,8 @@ fn a_reload_rejects_reads_once_the_source_rejects_the_imports_password() {
 /// A member that is cut off from its cluster still sends its snapshot, but fails requests that need a quorum.
 #[test]
 fn a_download_survives_a_short_failure_of_its_member_but_not_a_long_one() {
-    for (is_reload, seconds) in [(false, 15), (false, 40), (true, 15), (true, 40)] {
+    for (is_reload, seconds) in [(false, 28), (false, 42), (true, 28), (true, 42)] {
         run(async |world| {
-            world.is_source_old = false;
             if is_reload {
                 begin_slow_reload(world).await?;
             } else {
@@ -304,7 +303,7 @@ fn a_download_survives_a_short_failure_of_its_member_but_not_a_long_one() {
                 world.wait(6 * SECOND).await?;
             }
             write(world, &["newest"], &[]).await?;
-            world.calls.dropped_method = Some(if is_reload { "AuthStatus" } else { "KV/Range" });
+            world.calls.dropped_method = Some("KV/Range");
             world.wait(seconds * SECOND).await?;
             world.calls.dropped_method = None;
             let is_loaded =
@@ -315,6 +314,28 @@ fn a_download_survives_a_short_failure_of_its_member_but_not_a_long_one() {
             Ok(())
         });
     }
+}
+
+/// A defragmentation of etcd blocks reads until all downloads have ended, including that of `finish`.
+#[test]
+fn finish_fails_if_the_member_that_sends_its_download_stops_serving() {
+    run(async |world| {
+        world.repeat("auth enable", async |it| switch_auth(&it.open(SOURCE), true).await).await?;
+        let download_time = std::time::Duration::from_secs(55);
+        let flags = Flags { download_time, is_source_old: true, ..world.flags() };
+        world.deploy_import(world.copy.clone(), flags)?;
+        world.wait(30 * SECOND).await?;
+        world.await_phase(Phase::Following).await?;
+        world.act(Act::Finish)?;
+        world.await_phase(Phase::Finishing).await?;
+        world.wait(3 * SECOND).await?;
+        world.calls.dropped_method = Some("KV/Range");
+        world.trouble(45 * SECOND);
+        let has_failed = |it: &ImportWorld| it.copy_view().phase != Some(Phase::Finishing);
+        assert!(world.wait_until(45 * SECOND, has_failed).await?);
+        world.calls.dropped_method = None;
+        world.await_phase(Phase::Following).await
+    });
 }
 
 /// Behind an HTTP/2 proxy, the connection that was checked reaches the wiped source.

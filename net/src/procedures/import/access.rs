@@ -11,6 +11,7 @@ use quorra_core::store::live_import::Users;
 use quorra_core::time::{Duration, Instant};
 
 use super::concurrency::within;
+use super::downloads::while_serving;
 use super::{CallError, Connection, Environment, Source, Stop};
 
 /// The least time between two downloads.
@@ -151,7 +152,7 @@ impl<'a, E: Environment> Access<'a, E> {
             users = self.listed_on(&users, is_enabled).await?;
         }
         if lacks_passwords(&users, revision) {
-            users = self.source.connection().users().await.map_err(|error| failed(&error))?;
+            users = while_serving(self.source, self.source.connection().users()).await?;
         }
         Ok(self.replace(users))
     }

@@ -18,7 +18,7 @@
 //! | `old_copy` | keeps the copy that a new snapshot replaces |
 //! | `access` | makes users and roles follow |
 //! | `watch` | checks the fence and the leases after `finish` and `abort` |
-//! | `source`, `changes` | the requests to the source |
+//! | `source`, `changes`, `downloads` | the requests to the source |
 //! | `link` | the turns with the member |
 //!
 //! # What a fenced etcd does
@@ -37,6 +37,7 @@ mod access;
 mod changes;
 mod comparison;
 mod concurrency;
+mod downloads;
 mod endpoints;
 mod lineage;
 mod link;

@@ -6,15 +6,12 @@ use std::future::poll_fn;
 use std::task::Poll;
 
 use quorra_core::store::live_import::Phase;
-use quorra_core::time::Duration;
 
 use super::{INTERVAL, Session};
 use crate::procedures::import::concurrency::{both, within};
+use crate::procedures::import::downloads::while_serving;
 use crate::procedures::import::{Connection, Environment, Member, Stop};
 
-/// A download is canceled if its member of the source has failed the other requests for this long. That member
-/// may be cut off from its cluster, or blocked by a defragmentation, which in etcd waits for the download.
-const FAILURE_TIME_MAX: Duration = Duration::from_secs(30);
 const USERS_DELAYED: &str = "the import uses the last known users and roles during its download";
 
 impl<E: Environment, M: Member> Session<'_, '_, E, M> {
@@ -47,27 +44,22 @@ impl<E: Environment, M: Member> Session<'_, '_, E, M> {
         // Wrap the result in `Ok`. Otherwise an error would make `both` drop `updating` in the middle of a
         // request to the local member.
         let downloading = async {
-            let snapshot = source.connection().snapshot().await;
+            let snapshot = while_serving(source, source.connection().snapshot()).await;
             has_ended.set(true);
             Ok(snapshot)
         };
         let updating = async {
             // This needs no waker, because `both` polls `updating` right after `downloading`.
             let end = || poll_fn(|_| if has_ended.get() { Poll::Ready(()) } else { Poll::Pending });
-            let (mut succeeded, mut has_warned) = (env.now(), false);
+            let mut has_warned = false;
             while within(env, INTERVAL, end()).await.is_none() {
-                let is_readable = self.link.phase() != Phase::Loading;
-                let outcome = match is_readable {
-                    true => self.update_users().await,
-                    false => source.header().await.map(drop),
-                };
-                match outcome {
-                    Ok(()) => (succeeded, has_warned) = (env.now(), false),
-                    // A short failure must not end the load, which checks the source again after the download.
-                    Err(Stop::Failed(reason)) if env.now() < succeeded + FAILURE_TIME_MAX => {
-                        if is_readable && !std::mem::replace(&mut has_warned, true) {
-                            env.log(true, &format!("{USERS_DELAYED}: {reason}"));
-                        }
+                match self.update_users().await {
+                    Ok(()) => has_warned = false,
+                    // A timeout must not end the load, which checks the source again after the download.
+                    Err(Stop::Failed(_)) if has_warned => {}
+                    Err(Stop::Failed(reason)) => {
+                        env.log(true, &format!("{USERS_DELAYED}: {reason}"));
+                        has_warned = true;
                     }
                     Err(stop) => return Err(stop),
                 }
@@ -75,6 +67,6 @@ impl<E: Environment, M: Member> Session<'_, '_, E, M> {
             Ok::<_, Stop>(())
         };
         let (snapshot, ()) = both(downloading, updating).await?;
-        snapshot.map_err(|error| error.describe("download the source's snapshot"))
+        snapshot
     }
 }
