@@ -56,8 +56,9 @@ pub(crate) fn survey(world: &mut impl World) {
         let (stage, member) = world.at(seat);
         add_environment(&stage, seat, &member, &mut causes);
         // With one append in flight, a follower gets only one batch per fsync and round trip.
-        let is_throttled =
-            stage.swarm.knobs.inflight_messages_max == 1 && causes.has(Cause::Latency);
+        let knobs = &stage.swarm.knobs;
+        let is_throttled = (knobs.inflight_messages_max == 1 || knobs.inflight_bytes_max == 1)
+            && causes.has(Cause::Latency);
         let uncommitted =
             member.replica.map_or(0, |it| it.raft().last().index.0 - it.raft().commit_index().0);
         causes.add_if(Cause::Weather, is_throttled && lag.max(uncommitted) >= THROTTLED_LAG);
