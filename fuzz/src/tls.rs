@@ -82,8 +82,10 @@ fn strange(bytes: &[u8]) {
 /// Corrupts a real client's traffic. Each three input bytes are a 16-bit offset and an XOR mask.
 fn disturbed(bytes: &[u8]) {
     let disturbances: Vec<(usize, u8)> = bytes
-        .chunks_exact(3)
-        .map(|three| (usize::from(u16::from_be_bytes([three[0], three[1]])), three[2]))
+        .as_chunks()
+        .0
+        .iter()
+        .map(|&[high, low, mask]| (usize::from(u16::from_be_bytes([high, low])), mask))
         .collect();
     let (mut client, mut server) = (client(), server());
     let (mut heard, mut unheard, mut sent) = (Vec::new(), Vec::new(), 0);

@@ -324,7 +324,7 @@ pub(super) fn decode_entries_into(
     let (table, mut rest) = split_body(header, bytes)?;
     entries.reserve_exact(table.len() / ROW_BYTES);
     let mut index = header.previous_index;
-    for row in table.chunks_exact(ROW_BYTES) {
+    for row in table.as_chunks::<ROW_BYTES>().0 {
         index = index.0.checked_add(1).map(Index).ok_or("an index exceeds 64 bits")?;
         entries.push(decode_entry(Fields(row), index, &mut rest)?);
     }
@@ -419,9 +419,9 @@ pub(super) struct Searched {
 pub(super) fn search(bytes: &[u8], segment: u64, offset: u64) -> Searched {
     let mut searched = Searched::default();
     while let Some(rest) = bytes.get(searched.bytes..).filter(|r| r.len() >= RECORD_HEADER_BYTES) {
-        let words =
-            rest.chunks_exact(ALIGNMENT).take_while(|word| !word.starts_with(&RECORD_MAGIC));
-        let skipped = words.inspect(|word| searched.any |= *word != [0; ALIGNMENT]).count();
+        let (words, _) = rest.as_chunks::<ALIGNMENT>();
+        let words = words.iter().take_while(|word| !word.starts_with(&RECORD_MAGIC));
+        let skipped = words.inspect(|word| searched.any |= **word != [0; ALIGNMENT]).count();
         if skipped > 0 {
             searched.bytes = searched.bytes.saturating_add(skipped.saturating_mul(ALIGNMENT));
             continue;

@@ -198,10 +198,7 @@ impl Cluster {
         let ids: Vec<MemberId> = self.members.iter().map(|member| member.id).collect();
         let bootstrap =
             Bootstrap { cluster: ClusterId::of(&ids), member: id, members: self.members.clone() };
-        match self.recover(id, bootstrap) {
-            Ok(replica) => self.node(id).replica = Some(replica),
-            Err(error) => return Err(error),
-        }
+        self.node(id).replica = Some(self.recover(id, bootstrap)?);
         self.connect(id);
         Ok(())
     }

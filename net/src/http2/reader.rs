@@ -271,7 +271,7 @@ fn settings<'a>(head: &frame::Head, payload: &[u8]) -> Result<Frame<'a>, Fault> 
         return Err(Fault(ErrorCode::FrameSize, "SETTINGS length is not a multiple of 6"));
     }
     let mut settings = Settings::default();
-    for setting in payload.chunks_exact(6) {
+    for setting in payload.as_chunks::<6>().0 {
         let name = u16::from_be_bytes([setting[0], setting[1]]);
         let value = u32::from_be_bytes([setting[2], setting[3], setting[4], setting[5]]);
         match name {

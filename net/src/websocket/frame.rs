@@ -147,7 +147,7 @@ mod tests {
                 assert!(matches!(take(&mut part, 100_000), Ok(None)), "{length}, {cut}");
                 assert_eq!(part.len(), cut, "nothing is taken of it");
             }
-            let mut input = frame.clone();
+            let mut input = frame;
             input.put_u8(b'!');
             let taken = take(&mut input, 100_000).expect("a frame").expect("all of it");
             assert_eq!((taken.payload.as_ref(), &input[..]), (&payload[..], &b"!"[..]));

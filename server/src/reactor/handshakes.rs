@@ -201,9 +201,7 @@ impl HandshakeThread {
         });
         let first = deadline.into_iter().chain(accept).min()?;
         // Poll timeouts are in whole milliseconds. Add one to avoid waking just before the deadline.
-        Some(first.saturating_duration_since(now) + Duration::from_millis(1))
-            .filter(|_| first > now)
-            .or(Some(Duration::ZERO))
+        Some(if first > now { first - now + Duration::from_millis(1) } else { Duration::ZERO })
     }
 
     /// When the first handshake may be evicted to free a slot; `None` while there is room.

@@ -29,7 +29,6 @@ mod systemd;
 mod waiter;
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::io;
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
@@ -481,7 +480,7 @@ impl<M: Machine> Reactor<M> {
 }
 
 impl<M: Machine> Driver for Reactor<M> {
-    type Error = Infallible;
+    type Error = !;
 
     fn machine(&mut self) -> &mut impl Machine {
         &mut self.host
@@ -491,7 +490,7 @@ impl<M: Machine> Driver for Reactor<M> {
         &mut self.ready
     }
 
-    fn serve(&mut self, now: Now, id: ConnectionId) -> Result<usize, Infallible> {
+    fn serve(&mut self, now: Now, id: ConnectionId) -> Result<usize, !> {
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.queued = false;
         }

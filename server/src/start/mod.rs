@@ -47,7 +47,6 @@ use crate::transport::tls::watch_expiry;
 const DIAL_TIME: Duration = Duration::from_secs(1);
 
 /// Does what the command line asks for.
-#[must_use]
 pub fn main() -> ExitCode {
     if std::env::args_os().nth(1).is_some_and(|word| word == "dev") {
         return dev::main(&Vec::from_iter(std::env::args_os().skip(2)));

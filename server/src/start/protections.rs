@@ -151,5 +151,5 @@ fn trusted(path: &Path) -> Option<String> {
 fn fingerprint(label: &str, items: &[impl AsRef<[u8]>]) -> String {
     let items: BTreeSet<&[u8]> = items.iter().map(AsRef::as_ref).collect();
     let hash = items.iter().fold(Sha256::new(), |all, it| all.chain_update(Sha256::digest(it)));
-    format!("{} {label} ({})", items.len(), &format!("{:x}", hash.finalize())[..8])
+    format!("{} {label} ({})", items.len(), base16ct::lower::encode_string(&hash.finalize()[..4]))
 }

@@ -33,7 +33,7 @@ impl Entropy {
 pub fn random_hex(length: usize) -> io::Result<String> {
     let mut bytes = vec![0; length];
     fill(&mut bytes)?;
-    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+    Ok(base16ct::lower::encode_string(&bytes))
 }
 
 fn fill(bytes: &mut [u8]) -> io::Result<()> {

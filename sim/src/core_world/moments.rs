@@ -41,7 +41,7 @@ impl CoreWorld {
             0..4 => nemesis::kill_within(self, seat, 60),
             4..8 => {
                 let companion = self.chance.index(self.members.len());
-                let companion = Some(companion).filter(|_| self.chance.per_mille(600));
+                let companion = self.chance.per_mille(600).then_some(companion);
                 self.network.isolate(seat, companion, self.members.len());
                 self.after_a_while(Planned::Heal);
             }

@@ -231,7 +231,7 @@ mod tests {
         let members = (1..=members).map(member).collect();
         let bootstrap = Bootstrap { cluster: ClusterId(7), member: MemberId(1), members };
         let kept = HardState { term: Term(4), vote: Some(MemberId(2)) };
-        let repair = Some(kept).filter(|_| bootstrap.members.len() == 1);
+        let repair = (bootstrap.members.len() == 1).then_some(kept);
         Origin { bootstrap, incarnation: Incarnation(5), repair }
     }
 

@@ -90,7 +90,7 @@ pub(crate) fn check(flags: &Flags<'_>) -> Result<(), Failure> {
         if flags.text_or("write-out", &["WRITE_OUT"]) != Some("json") {
             eprintln!("Reading --{flag} as {} UTC.", timestamp.strftime("%F %T%.f"));
         }
-        let local = timestamp.to_zoned(TimeZone::system());
+        let local = timestamp.to_zoned_datetime(TimeZone::system());
         if !has_zone && local.offset() != Offset::UTC {
             let offset = local.strftime("%:z");
             eprintln!(

@@ -47,14 +47,9 @@ pub(super) struct Document {
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark, as Windows PowerShell writes it.
 pub(super) fn decode(bytes: &[u8]) -> Result<String, String> {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, rest) = bytes.as_chunks();
-        let units: Vec<_> = pairs.iter().copied().map(unit).collect();
-        String::from_utf16(&units).ok().filter(|_| rest.is_empty())
-    };
     let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        [0xff, 0xfe, rest @ ..] => String::from_utf16le(rest).ok(),
+        [0xfe, 0xff, rest @ ..] => String::from_utf16be(rest).ok(),
         [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
     };
     text.filter(|text| !text.contains('\0')).ok_or_else(|| {
@@ -69,13 +64,13 @@ pub(super) fn parse(text: &str) -> Result<Document, String> {
         Reader { events: Parser::new_from_str(&text), anchors: BTreeMap::new(), merged: 0 };
     let (root, line) = loop {
         match reader.event()? {
-            (Event::StreamStart | Event::DocumentStart(..), _) => {}
-            (Event::StreamEnd, line) => break (Rc::new(Node::Null), line),
+            (Event::StreamStart { .. } | Event::DocumentStart { .. }, _) => {}
+            (Event::StreamEnd { .. }, line) => break (Rc::new(Node::Null), line),
             (event, line) => break (reader.node(event, line)?.0, line),
         }
     };
     let next_document = reader.events.find_map(|event| match event {
-        Ok((Event::Scalar(text, ..), span)) if !is_null(&text) => Some(span.start.line()),
+        Ok((Event::Scalar { value, .. }, span)) if !is_null(&value) => Some(span.start.line()),
         Ok(_) => None,
         Err(error) => Some(error.marker().line()),
     });
@@ -124,18 +119,18 @@ impl<'a> Reader<'a> {
     fn node(&mut self, event: Event<'a>, line: usize) -> Result<Built, String> {
         let anchor = event.anchor_id();
         let (node, height) = match event {
-            Event::Scalar(text, style, _, tag) => {
+            Event::Scalar { value: text, style, tag, .. } => {
                 let is_string = tag.is_some_and(|tag| tag.is_yaml_core_schema_tag("str"));
-                match style == ScalarStyle::Plain && !is_string {
+                match matches!(style, ScalarStyle::Plain { .. }) && !is_string {
                     true if is_null(&text) => (Node::Null, 0),
                     true => (Node::Plain(text.into()), 0),
                     false => (Node::Quoted(text.into()), 0),
                 }
             }
-            Event::SequenceStart(..) => self.list()?,
-            Event::MappingStart(..) => self.map()?,
-            Event::Alias(anchor) => {
-                let target = self.anchors.get(&anchor).cloned();
+            Event::SequenceStart { .. } => self.list()?,
+            Event::MappingStart { .. } => self.map()?,
+            Event::Alias { anchor_id, .. } => {
+                let target = self.anchors.get(&anchor_id).cloned();
                 return target.ok_or_else(|| format!("line {line}: an alias refers to itself"));
             }
             _ => return Err(format!("line {line}: invalid YAML: expected a value")),
@@ -152,7 +147,7 @@ impl<'a> Reader<'a> {
         let (mut items, mut height) = (Vec::new(), 0);
         loop {
             let (item, below) = match self.event()? {
-                (Event::SequenceEnd, _) => return Ok((Node::List(items), height + 1)),
+                (Event::SequenceEnd { .. }, _) => return Ok((Node::List(items), height + 1)),
                 (event, line) => self.node(event, line)?,
             };
             items.push(item);
@@ -164,7 +159,7 @@ impl<'a> Reader<'a> {
         let (mut entries, mut sources, mut height) = (Vec::new(), Vec::new(), 0);
         loop {
             let (key, line) = match self.event()? {
-                (Event::MappingEnd, _) => break,
+                (Event::MappingEnd { .. }, _) => break,
                 (event, line) => (self.node(event, line)?.0, line),
             };
             let (event, value_line) = self.event()?;

@@ -84,7 +84,7 @@ proptest! {
             for interval in [
                 Interval::Key(a.clone()),
                 Interval::Between(a.clone(), b.clone()),
-                Interval::From(a.clone()),
+                Interval::From(a),
             ] {
                 let after = contains(&interval, &b).then_some(&last);
                 let expected: Vec<Vec<u8>> = model

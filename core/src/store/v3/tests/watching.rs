@@ -123,7 +123,7 @@ impl World {
                 behind = Some(key(from));
             } else {
                 let interval = Interval::Between(key(from), key(from + 9));
-                txn.success.push(Op::DeleteRange(delete(interval.clone())));
+                txn.success.push(Op::DeleteRange(delete(interval)));
                 for (gone, value) in self.alive.extract_if(key(from)..key(from + 9), |_, _| true) {
                     self.happened.push((revision, gone, None, Some(value)));
                 }

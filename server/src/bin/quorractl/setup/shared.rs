@@ -126,7 +126,12 @@ impl Shared {
                 *value = options.collect::<Result<Vec<_>, Error>>()?.join(",");
             }
         }
-        Ok(Self { given, values, files, digest: format!("{:x}", Sha256::digest(text)) })
+        Ok(Self {
+            given,
+            values,
+            files,
+            digest: base16ct::lower::encode_string(&Sha256::digest(text)),
+        })
     }
 
     /// Each variable with its value, for a member whose files have the prefix `home`.

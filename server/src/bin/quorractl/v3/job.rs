@@ -5,7 +5,6 @@
 //! a system without such adoption, the command shares a new process group with its watchdog (the helper
 //! process that starts it) instead, and quorractl forwards SIGINT and SIGTERM.
 
-use std::convert::Infallible;
 use std::io::{self, Write};
 use std::time::Duration;
 
@@ -26,13 +25,13 @@ pub(super) fn pid_of(child: &Child) -> Option<Pid> {
 }
 
 /// Collects the adopted processes that have exited.
-pub(super) async fn reap_orphans(own_children: &[Pid]) -> Infallible {
+pub(super) async fn reap_orphans(own_children: &[Pid]) -> ! {
     reap_orphans_except(|pid| own_children.contains(&pid)).await
 }
 
 /// Like `reap_orphans`, for a caller whose own children change. `is_own` selects those, which the caller
 /// reaps itself.
-pub(super) async fn reap_orphans_except(is_own: impl Fn(Pid) -> bool) -> Infallible {
+pub(super) async fn reap_orphans_except(is_own: impl Fn(Pid) -> bool) -> ! {
     if let Ok(mut exits) = signal(SignalKind::child()) {
         loop {
             // Most exits are those of health checks. Give the code that started them time to reap them, which
@@ -64,7 +63,7 @@ fn reap(is_own: impl Fn(Pid) -> bool) {
 }
 
 /// Passes SIGINT and SIGTERM on to a process group, if there is one.
-pub(super) async fn forward_interrupts(group: Option<Pid>) -> Infallible {
+pub(super) async fn forward_interrupts(group: Option<Pid>) -> ! {
     let forward = async |it: Signal| {
         if let Some(group) = group
             && let Ok(mut caught) = signal(SignalKind::from_raw(it.as_raw()))

@@ -12,7 +12,7 @@ pub(crate) struct ResidentMemory(Box<Mutex<System>>);
 
 impl ResidentMemory {
     pub(crate) fn open() -> Option<Self> {
-        Some(Self(Box::default())).filter(|it| it.bytes().is_some())
+        Some(Self(Box::new(Mutex::new(System::new().ok()?)))).filter(|it| it.bytes().is_some())
     }
 
     pub(crate) fn bytes(&self) -> Option<u64> {
@@ -22,7 +22,7 @@ impl ResidentMemory {
 }
 
 pub(crate) fn memory_bytes() -> Option<u64> {
-    let mut system = System::new();
+    let mut system = System::new().ok()?;
     system.refresh_memory();
     Some(system.total_memory()).filter(|bytes| *bytes > 0)
 }

@@ -26,7 +26,7 @@ static ADOPTED_GROUP: AtomicI32 = AtomicI32::new(0);
 
 /// All processes. None if the system does not list them.
 pub fn processes() -> Option<Vec<Process>> {
-    let mut system = System::new();
+    let mut system = System::new().ok()?;
     let details = ProcessRefreshKind::nothing().without_tasks();
     system.refresh_processes_specifics(ProcessesToUpdate::All, true, details);
     system.process(sysinfo::get_current_pid().ok()?)?;

@@ -8,7 +8,8 @@ use sysinfo::{Process, ProcessRefreshKind, ProcessesToUpdate, System};
 
 pub(crate) fn usage() -> Measured {
     let details = ProcessRefreshKind::nothing().with_memory().with_cpu();
-    own_process(&mut System::new(), details).map_or_else(Measured::default, |process| Measured {
+    let Ok(mut system) = System::new() else { return Measured::default() };
+    own_process(&mut system, details).map_or_else(Measured::default, |process| Measured {
         processor_time: Duration::from_millis(process.accumulated_cpu_time()),
         resident_bytes: process.memory(),
         virtual_bytes: process.virtual_memory(),

@@ -1,7 +1,6 @@
 //! The health checks of `catalog register`. The reason for a failed check is stored in a key that others can
 //! read, so it never includes the check's URL, command or output.
 
-use std::convert::Infallible;
 use std::error::Error;
 use std::io;
 use std::path::PathBuf;
@@ -78,9 +77,9 @@ impl Checks {
     }
 
     /// Keeps `health` up to date.
-    pub(super) async fn monitor(&self, health: &watch::Sender<Health>) -> Infallible {
+    pub(super) async fn monitor(&self, health: &watch::Sender<Health>) -> ! {
         if self.are_missing() {
-            return std::future::pending().await;
+            std::future::pending::<!>().await;
         }
         let mut warnings = Warnings::default();
         loop {
@@ -127,7 +126,12 @@ fn http(url: &str, ca_file: Option<&str>) -> Result<(reqwest::Client, Url), Fail
         // Only the configuration is used. The HTTP client takes the server's name from the URL.
         Arc::unwrap_or_clone(ClientTls::new(options).map_err(invalid)?.for_http2("localhost")?.0)
     } else {
-        ClientConfig::builder().with_root_certificates(RootCertStore::empty()).with_no_client_auth()
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .map_err(invalid)?
+            .with_root_certificates(RootCertStore::empty())
+            .with_no_client_auth()
     };
     tls.alpn_protocols.clear();
     // Each check makes a new connection, directly to the instance.

@@ -4,7 +4,6 @@
 //! The instance's *record* is the key that sends traffic to it. Without a record, a *status key* reports its
 //! health. `catalog drain` writes a *drain key*, which takes the instance out of service.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use quorra_net::grpc::Code;
@@ -90,7 +89,7 @@ impl<'a> Registration<'a> {
         }
     }
 
-    async fn maintain(&mut self) -> Result<Infallible, RequestError> {
+    async fn maintain(&mut self) -> Result<!, RequestError> {
         loop {
             if let Err(error) = self.wait_until_resumed().await {
                 self.back_off(error).await?;

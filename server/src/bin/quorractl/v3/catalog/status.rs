@@ -3,8 +3,6 @@
 //!
 //! The status key has a lease of its own, so that no failure here affects the record.
 
-use std::convert::Infallible;
-
 use quorra_net::catalog::{Record, Status};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -39,7 +37,7 @@ impl<'a> StatusKey<'a> {
         &mut self,
         mut health: watch::Receiver<Health>,
         mut listing: watch::Receiver<Listing>,
-    ) -> Infallible {
+    ) -> ! {
         let mut current = None;
         loop {
             let changed = async {
@@ -66,7 +64,7 @@ impl<'a> StatusKey<'a> {
         let _expires = timeout(self.lease.client.command_timeout(), self.lease.revoke()).await;
     }
 
-    async fn hold(&mut self, health: Option<Health>) -> Infallible {
+    async fn hold(&mut self, health: Option<Health>) -> ! {
         if let Some(Health { state, reason, .. }) = &health {
             let Record { address, metadata, .. } = self.entry.record.clone();
             self.publish(&Status::new(address, *state, reason, metadata).encode()).await;
@@ -119,7 +117,7 @@ impl<'a> StatusKey<'a> {
         lease: i64,
         value: &str,
         takes_over: &mut bool,
-    ) -> Result<Infallible, RequestError> {
+    ) -> Result<!, RequestError> {
         let (client, key) = (&self.lease.client, &self.entry.keys.status);
         loop {
             let mut reader = RevisionReader::new(client, None);
