@@ -73,7 +73,7 @@ class Row:
         chain = self.certificate.chain() if self.sends is None else [self.certificate, *self.sends]
         return b"".join(link.pem for link in chain)
 
-    def shortened(self) -> "Row":
+    def shortened(self) -> Row:
         """Without the repetitions for peers and for TLS 1.2, unless the row is about a key or the handshake."""
         if OWN in self.roles or self.server_name or self.groups or self.crl:
             return self

@@ -49,7 +49,7 @@ class Server:
         self.process: subprocess.Popen[bytes] | None = None
         self.log = pathlib.Path()
 
-    def identity(self, directory: pathlib.Path, *others: "Server") -> list[str]:
+    def identity(self, directory: pathlib.Path, *others: Server) -> list[str]:
         """The flags that a server and `snapshot restore` have in common."""
         cluster = ",".join(f"{each.name}={each.peer_url}" for each in (self, *others))
         return [

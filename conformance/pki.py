@@ -148,7 +148,7 @@ def signature_algorithm(kind: str, digest: str, pss_salt: int | None) -> bytes:
     return sequence(oid(f"1.2.840.10045.4.{ECDSA_SIGNATURES[digest]}"))
 
 
-def signed(content: bytes, signer: "Certificate", digest: str = "sha256", pss_salt: int | None = None) -> bytes:
+def signed(content: bytes, signer: Certificate, digest: str = "sha256", pss_salt: int | None = None) -> bytes:
     """`content` with the algorithm and the signature after it."""
     options = [] if signer.kind.startswith("ED") else ["-digest", digest]
     if pss_salt is not None:
@@ -166,7 +166,7 @@ def signed(content: bytes, signer: "Certificate", digest: str = "sha256", pss_sa
 class Certificate:
     """Signed by `issuer`, or by itself. Nothing is generated before it is needed."""
     extensions: Sequence[bytes]
-    issuer: "Certificate | None" = None
+    issuer: Certificate | None = None
     kind: str = "P-256"
     key_instance: int = 0
     key_options: tuple[str, ...] = ()
@@ -182,7 +182,7 @@ class Certificate:
         return key(self.kind, self.key_instance)
 
     @property
-    def root(self) -> "Certificate":
+    def root(self) -> Certificate:
         return self.issuer.root if self.issuer else self
 
     @functools.cached_property
@@ -195,7 +195,7 @@ class Certificate:
             der(0xA3, sequence(*self.extensions)) if self.extensions else b"")
         return pem("CERTIFICATE", signed(content, issuer, self.digest, self.pss_salt))
 
-    def chain(self) -> list["Certificate"]:
+    def chain(self) -> list[Certificate]:
         """This certificate and its intermediate CAs."""
         return [self, *(self.issuer.chain() if self.issuer and self.issuer.issuer else [])]
 

@@ -39,7 +39,7 @@ jobs:
     timeout-minutes: 240
     container:
       # Debian 12 has etcd 3.4. The tests create namespaces and mounts, and need an init that reaps orphans.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
@@ -47,8 +47,13 @@ jobs:
           # Earlier releases are built from the history.
           fetch-depth: 0
       - run: git config --global --add safe.directory "$PWD" && rustup component add clippy rustfmt
+      # Debian's Python and Node.js are too old.
+      - uses: mamba-org/setup-micromamba@v3
+      - run: |
+          micromamba create --yes --prefix /opt/languages -c conda-forge "python=$(cat .python-version)" nodejs=26
+          echo /opt/languages/bin >>"$GITHUB_PATH"
       - if: matrix.command != '.ci/run'
-        run: apt-get update && apt-get install -y age etcd-client etcd-server iproute2 musl-tools python3-yaml
+        run: apt-get update && apt-get install -y age etcd-client etcd-server iproute2 musl-tools
       - if: matrix.command == '.ci/full embedding'
         run: apt-get install -y libprotobuf-dev protobuf-compiler
       - if: matrix.command == '.ci/full portable'
@@ -60,8 +65,6 @@ jobs:
       - if: matrix.command == '.ci/full etcd' || matrix.command == '.ci/full failover'
         uses: actions/setup-go@v6
         with:
-          go-version: stable
+          go-version: "1.27"
           cache: false
-      - if: matrix.command == '.ci/full chart' || matrix.command == '.ci/full macos' || matrix.command == '.ci/full guest'
-        uses: mamba-org/setup-micromamba@v3
       - run: ${{ matrix.command }}

@@ -3,15 +3,12 @@
 import http.client
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 # What a request to a member that is stopping or starting can end with.
 FAILURES = (OSError, ValueError, http.client.HTTPException)
 
-T = TypeVar("T")
 
-
-def wait_for(what: str, condition: Callable[[], T | None], seconds: float = 60) -> T:
+def wait_for[T](what: str, condition: Callable[[], T | None], seconds: float = 60) -> T:
     """The first true result of a condition. A failed request counts as false."""
     end = time.monotonic() + seconds
     while time.monotonic() < end:

@@ -13,12 +13,12 @@ DOCUMENT = ROOT / "docs/getting-started.md"
 LANGUAGES = {
     "python": (
         "main.py",
-        f"[ -e venv/bin/pip ] || {shlex.quote(sys.executable)} -m venv venv; venv/bin/pip install etcd3gw==2.7.0",
+        f"[ -e venv/bin/pip ] || {shlex.quote(sys.executable)} -m venv venv; venv/bin/pip install etcd3gw==2.8.0",
         ["venv/bin/python", "main.py"],
     ),
     "go": (
         "main.go",
-        "[ -e go.mod ] || go mod init example; go get go.etcd.io/etcd/client/v3@v3.7.4; go mod tidy; go build",
+        "[ -e go.mod ] || go mod init example; go get go.etcd.io/etcd/client/v3@v3.7.5; go mod tidy; go build",
         ["example"],
     ),
     "rust": (

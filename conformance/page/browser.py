@@ -14,7 +14,7 @@ import time
 import urllib.parse
 
 PROGRAMS = ["chromium", "chromium-browser", "google-chrome"]
-AXE = "axe-core@4.14.1"
+AXE = "axe-core@4.14.2"
 PATIENCE = 60
 KEY_CODES = {"Backspace": 8, "Tab": 9, "Enter": 13, "Escape": 27, "PageDown": 34, "End": 35, "Home": 36,
              "ArrowLeft": 37, "ArrowUp": 38, "ArrowRight": 39, "ArrowDown": 40}

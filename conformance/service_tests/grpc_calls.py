@@ -12,14 +12,14 @@ from .deployment import CATALOG, PASSWORD, USER, Site
 # The older resolver passes a record's `Metadata` on, and that version of gRPC panics if it is an object.
 MODULES = {
     "3.5.21": "go.etcd.io/etcd/client/v3 v3.5.21\ngoogle.golang.org/grpc v1.71.1",
-    "3.7.4": "go.etcd.io/etcd/client/v3 v3.7.4",
+    "3.7.5": "go.etcd.io/etcd/client/v3 v3.7.5",
 }
 
 
 def build(version: str) -> Path:
     module = tools.HOME / f"grpc-{version}"
     module.mkdir(parents=True, exist_ok=True)
-    (module / "go.mod").write_text(f"module client\ngo 1.26\nrequire (\n{MODULES[version]}\n)\n")
+    (module / "go.mod").write_text(f"module client\ngo 1.27\nrequire (\n{MODULES[version]}\n)\n")
     command = [tools.conda("go"), "build", "-mod=mod", "-buildvcs=false", "-o", "client"]
     subprocess.run([*command, Path(__file__).with_name("grpc_client.go")], cwd=module, check=True)
     return module / "client"

@@ -9,7 +9,7 @@ from pathlib import Path
 from harness import ROOT, TARGET
 
 HOME = TARGET.resolve() / "consumers"
-ETCD_VERSION = "v3.7.4"
+ETCD_VERSION = "v3.7.5"
 
 
 def _find(name: str, *directories: Path) -> str | None:
@@ -56,7 +56,7 @@ def _go_build(name: str, source: str) -> Path:
     module.mkdir(parents=True, exist_ok=True)
     if not (module / "go.sum").exists():
         required = "".join(f"require go.etcd.io/etcd/{it}/v3 {ETCD_VERSION}\n" for it in ("client", "etcdutl"))
-        (module / "go.mod").write_text(f"module consumers\ngo 1.26\n{required}")
+        (module / "go.mod").write_text(f"module consumers\ngo 1.27\n{required}")
     subprocess.run([conda("go"), "build", "-mod=mod", "-buildvcs=false", "-o", name, source], cwd=module, check=True)
     return module / name
 

@@ -38,7 +38,7 @@ class Etcd:
     flags: list[str]
 
     @staticmethod
-    def inspect(path: Path) -> "Etcd":
+    def inspect(path: Path) -> Etcd:
         def output(flag: str) -> str:
             return subprocess.run([path, flag], capture_output=True, text=True, check=True, env={}).stdout
 

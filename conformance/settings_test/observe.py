@@ -103,7 +103,7 @@ def observe(server: Path, case: Case) -> Outcome:
         return Outcome(fields | (logged_settings(logs) if client else {}), "".join(logs.values()))
 
 
-def wait_until_serving(process: "subprocess.Popen[bytes]") -> Client | None:
+def wait_until_serving(process: subprocess.Popen[bytes]) -> Client | None:
     deadline = time.monotonic() + START_SECONDS
     while process.poll() is None and time.monotonic() < deadline:
         ports = {port for _, port in listeners()}

@@ -39,7 +39,7 @@ class Site:
     change: str
     replacement: str
 
-    def overlaps(self, other: "Site") -> bool:
+    def overlaps(self, other: Site) -> bool:
         return self.path == other.path and self.span.start < other.span.stop and other.span.start < self.span.stop
 
 

@@ -14,11 +14,8 @@ from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 
 Seed = tuple[str, int]
-T = TypeVar("T")
-R = TypeVar("R")
 # A run beyond these limits kills its mutant. The longest normal run needs a fraction of each.
 CPU_SECONDS, MEMORY_BYTES = 30, 4 << 30
 FIRST_RUNS = 8
@@ -33,7 +30,7 @@ class Run:
     triggered: set[int]
 
 
-def in_parallel(work: Callable[[T], R], items: Iterable[T]) -> list[R]:
+def in_parallel[T, R](work: Callable[[T], R], items: Iterable[T]) -> list[R]:
     with ThreadPoolExecutor(os.cpu_count()) as pool:
         return list(pool.map(work, items))
 
