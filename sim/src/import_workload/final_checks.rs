@@ -167,7 +167,7 @@ impl ImportWorld {
             Wiped => self.deploy_source(SOURCE_ID, None)?,
             Restored => self.deploy_source(SOURCE_ID, Some(&backup))?,
             OtherCluster => self.deploy_source(ClusterId(SOURCE_ID.0 + 1), None)?,
-            TheCopy => self.calls.is_redirected = true,
+            TheCopy => self.calls.redirected_to = Some(COPY),
         }
         if matches!(replacement, Wiped | Restored) && self.chance.per_mille(600) {
             let has_keys = !self.copy_view().keys.is_empty();

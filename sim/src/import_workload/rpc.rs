@@ -318,8 +318,8 @@ pub(super) struct Calls {
     pub(super) alarmed: Vec<usize>,
     /// How many requests importers have sent.
     pub(super) importer_requests: u64,
-    /// The source's addresses lead to the copy, as after a change of DNS or of a load balancer.
-    pub(super) is_redirected: bool,
+    /// The source's addresses lead to this machine, as after a change of DNS or of a load balancer.
+    pub(super) redirected_to: Option<usize>,
     /// An HTTP/2 proxy keeps the tasks' connections open, and connects again if a server has closed its own.
     pub(super) is_proxied: bool,
     /// Calls of this method, such as `HashKV`, are dropped, so that they time out.
@@ -341,7 +341,7 @@ impl Calls {
             delayed_at: 0,
             alarmed: Vec::new(),
             importer_requests: 0,
-            is_redirected: false,
+            redirected_to: None,
             is_proxied: false,
             dropped_method: None,
             coverage: Coverage::default(),
@@ -386,7 +386,7 @@ impl Calls {
         self.alarmed.extend(fence_action(&call).is_some().then_some(route.to));
         lock(&route.wire).take_if(|wire| self.is_proxied && !self.open.contains_key(wire));
         let wire = *lock(&route.wire).get_or_insert_with(|| {
-            let to = if self.is_redirected && route.to < COPY { COPY } else { route.to };
+            let to = self.redirected_to.filter(|_| route.to < COPY).unwrap_or(route.to);
             let wire = wires.dial(
                 (route.from, Owner::Client(0)),
                 (to, Owner::Member(to, 0)),

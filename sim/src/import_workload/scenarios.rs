@@ -10,7 +10,7 @@ use super::clients::{LOCK, TTL_MAX};
 use super::importer::Flags;
 use super::operator::{Act, PATIENCE, SOURCE_ID, command, switch_auth};
 use super::rpc::{Dialer, ROOT};
-use super::{COPY, ImportWorld, MILLISECOND, SECOND, SOURCE};
+use super::{COPY, ImportWorld, MACHINES, MILLISECOND, RIVAL, SECOND, SOURCE};
 use crate::case::Case;
 use crate::check::{Verdict, Violation};
 use crate::fleet::waiting::Waiting;
@@ -350,6 +350,47 @@ fn a_source_that_is_wiped_during_a_reload_does_not_disable_authentication() {
         world.deploy_source(SOURCE_ID, None)?;
         assert!(!world.wait_until(PATIENCE, |it| !it.copy_view().access.is_enabled).await?);
         assert_eq!(world.copy_view().keys, keys);
+        Ok(())
+    });
+}
+
+/// Behind an HTTP/2 proxy, the connection that has just shown the fence reaches another cluster. It has the
+/// source's cluster ID and revisions and a longer Raft log, so only a value tells them apart.
+#[test]
+fn a_cluster_that_differs_from_the_source_only_in_a_value_is_not_fenced() {
+    run(async |world| {
+        let backup =
+            world.repeat("a backup", async |it| it.open(SOURCE).snapshot().await.ok()).await?;
+        write(world, &["last"], &[]).await?;
+        world.deploy_import(world.copy.clone(), world.flags())?;
+        assert_eq!(world.finish().await?, Phase::Finished);
+
+        let other = world.deploy(RIVAL..MACHINES, SOURCE_ID, None, Some(&backup))?;
+        world.checker.views.entry(other).or_default();
+        world.wait(5 * SECOND).await?;
+        let entries = 2 * world.checker.source().applied;
+        let diverge = async move |dialer: Dialer| {
+            let channel = dialer.open(RIVAL);
+            let put =
+                PutRequest { key: "last".into(), value: "other".into(), ..Default::default() };
+            channel.ask::<()>("KV/Put", put).await?;
+            let nothing = DeleteRangeRequest { key: "absent".into(), ..Default::default() };
+            for _ in 0..entries {
+                channel.ask::<()>("KV/DeleteRange", nothing.clone()).await?;
+            }
+            Some(())
+        };
+        assert_eq!(world.perform(diverge).await?, Some(()));
+        assert_eq!(world.checker.views[&other].revision, world.copy_view().switch_revision);
+
+        (world.calls.is_proxied, world.calls.redirected_to) = (true, Some(RIVAL));
+        world.checker.is_source_gone = true;
+        world.remove(world.source.clone());
+        world.wait(PATIENCE).await?;
+        assert!(world.checker.views[&other].alarms.is_empty());
+        let status =
+            world.repeat("the status", async |it| command(&it, COPY, "status").await).await?;
+        assert!(status.unverified.contains("but not its history"), "{status:?}");
         Ok(())
     });
 }
