@@ -355,10 +355,12 @@ fn a_source_that_is_wiped_during_a_reload_does_not_disable_authentication() {
 }
 
 /// Behind an HTTP/2 proxy, the connection that has just shown the fence reaches another cluster. It has the
-/// source's cluster ID and revisions and a longer Raft log, so only a value tells them apart.
+/// source's cluster ID and revisions and a longer Raft log, so only the newest value tells them apart. The link is
+/// too slow to compare all values.
 #[test]
 fn a_cluster_that_differs_from_the_source_only_in_a_value_is_not_fenced() {
     run(async |world| {
+        write(world, &["a", "b", "c", "d", "e", "f", "g", "h", "i", "j"], &[]).await?;
         let backup =
             world.repeat("a backup", async |it| it.open(SOURCE).snapshot().await.ok()).await?;
         write(world, &["last"], &[]).await?;
@@ -383,6 +385,8 @@ fn a_cluster_that_differs_from_the_source_only_in_a_value_is_not_fenced() {
         assert_eq!(world.perform(diverge).await?, Some(()));
         assert_eq!(world.checker.views[&other].revision, world.copy_view().switch_revision);
 
+        let delay = std::time::Duration::from_millis(50);
+        world.fleet.wires.network.weather.delay = (delay, delay);
         (world.calls.is_proxied, world.calls.redirected_to) = (true, Some(RIVAL));
         world.checker.is_source_gone = true;
         world.remove(world.source.clone());

@@ -6,6 +6,8 @@
 //! 19179). The copy then keeps those keys. If one of them is created again, the copy rejects that put, and is
 //! left with only a part of its last revision.
 
+use std::cmp::Reverse;
+
 use quorra_core::store::live_import::{Lineage, Witness};
 use quorra_core::time::Duration;
 
@@ -39,9 +41,12 @@ impl Sample {
         if revisions.compare(source).await?.0 != Lineage::Same {
             return Ok(false);
         }
+        // A clone of the source shares its older values, so the newest ones go first.
+        let mut keys = self.keys.clone();
+        keys.sort_by_key(|key| Reverse(key.mod_revision()));
         let until = source.env().now() + budget;
         // Read one at a time, or the next request would wait behind the unread values.
-        for key in self.keys.chunks(1).take_while(|_| source.env().now() < until) {
+        for key in keys.chunks(1).take_while(|_| source.env().now() < until) {
             if Self::new(self.revision, key).compare(source).await?.0 == Lineage::Different {
                 return Ok(false);
             }
