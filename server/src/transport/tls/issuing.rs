@@ -44,7 +44,7 @@ impl Ca {
         let mut parameters = parameters(Some(&name), &[], CA_DAYS)?;
         parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let key = KeyPair::generate().map_err(failed)?;
+        let key = new_key().map_err(failed)?;
         let certificate = parameters.self_signed(&key).map_err(failed)?.pem();
         let issued = Issued { certificate, key: key.serialize_pem() };
         let expires = parameters.not_after;
@@ -75,7 +75,7 @@ impl Ca {
 
     /// Issues a certificate for a new key. Without `hosts`, only a client can use it.
     pub fn issue(&self, name: Option<&str>, hosts: &[String], days: u16) -> Result<Issued, String> {
-        let key = KeyPair::generate().map_err(failed)?;
+        let key = new_key().map_err(failed)?;
         let certificate = self.sign(parameters(name, hosts, days)?, &key)?;
         Ok(Issued { certificate, key: key.serialize_pem() })
     }
@@ -140,6 +140,11 @@ impl Ca {
         }
         Ok(parameters.signed_by(key, &self.issuer).map_err(failed)?.pem())
     }
+}
+
+/// The default of rcgen is P-384, which makes each handshake slower.
+pub(super) fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }
 
 fn failed(error: impl std::fmt::Display) -> String {

@@ -8,13 +8,12 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use quorra_net::tls::is_in_force;
-use rcgen::{
-    CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose, SanType,
-};
+use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyUsagePurpose, SanType};
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use time::{Duration, OffsetDateTime};
 
 use super::files;
+use super::issuing::new_key;
 
 const DAYS_PER_YEAR: i64 = 365;
 
@@ -45,7 +44,7 @@ pub fn self_signed(
     let pair = if first.0.exists() || first.1.exists() { replacement } else { first };
     let failed =
         |error: rcgen::Error| format!("cannot generate a self-signed certificate: {error}");
-    let key = KeyPair::generate().map_err(failed)?;
+    let key = new_key().map_err(failed)?;
     let begins = OffsetDateTime::now_utc();
     let ends =
         begins.checked_add(Duration::days(DAYS_PER_YEAR * i64::from(years))).ok_or_else(|| {

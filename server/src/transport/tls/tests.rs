@@ -47,14 +47,14 @@ impl Wardrobe {
     fn issue(&self, name: &str, is_ca: IsCa, from_year: i32) -> Issuer<'static, KeyPair> {
         let mut made = certificate(name, from_year);
         made.is_ca = is_ca;
-        let key = KeyPair::generate().expect("the system has randomness");
+        let key = issuing::new_key().expect("the system has randomness");
         self.put(name, &made.self_signed(&key).expect("good parameters").pem(), &key);
         Issuer::new(made, key)
     }
 
     /// Adds a certificate that is signed by `by`.
     fn sign(&self, name: &str, made: &CertificateParams, by: &Issuer<'_, KeyPair>) {
-        let key = KeyPair::generate().expect("the system has randomness");
+        let key = issuing::new_key().expect("the system has randomness");
         self.put(name, &made.signed_by(&key, by).expect("good parameters").pem(), &key);
     }
 
@@ -84,6 +84,18 @@ impl Wardrobe {
             client_cert_auth: true,
             ..Settings::default()
         }
+    }
+}
+
+#[test]
+fn generated_keys_are_p_256() {
+    let scratch = Scratch::new("tls-generated");
+    let (ca, root) = Ca::create("test").expect("a CA");
+    let leaf = ca.issue(Some("client"), &[], 1).expect("a certificate");
+    let (_, path) = self_signed(&scratch.0, &["localhost".into()], 1).expect("a certificate");
+    for key in [root.key, leaf.key, fs::read_to_string(path).expect("it was written")] {
+        let key = KeyPair::from_pem(&key).expect("a key");
+        assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
     }
 }
 

@@ -65,7 +65,8 @@ impl Authority {
         made.distinguished_name.push(DnType::CommonName, name);
         made.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         made.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let key = KeyPair::generate().expect("the system has randomness");
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+            .expect("the system has randomness");
         let pem = made.self_signed(&key).expect("good parameters").pem();
         Self { issuer: Issuer::new(made, key), pem }
     }
@@ -86,7 +87,8 @@ impl Authority {
         if let Some(hours) = subject.hours_left {
             made.not_after = time::OffsetDateTime::now_utc() + time::Duration::hours(hours);
         }
-        let key = KeyPair::generate().expect("the system has randomness");
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+            .expect("the system has randomness");
         let certificate = made.signed_by(&key, &self.issuer).expect("good parameters");
         replace(&pair.key, &key.serialize_pem());
         replace(&pair.certificate, &certificate.pem());
