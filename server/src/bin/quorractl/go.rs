@@ -7,6 +7,8 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
+use icu_properties::CodePointMapData;
+use icu_properties::props::{GeneralCategory, GeneralCategoryGroup};
 use serde::Serialize;
 use serde_json::ser::{CharEscape, CompactFormatter, Formatter};
 
@@ -101,8 +103,8 @@ fn quote_character(character: char, quoted: &mut String) {
 
 /// Like Go's `strconv.IsPrint`: true for visible characters, including combining marks.
 fn is_printable(character: char) -> bool {
-    // `escape_debug` escapes a combining mark at the start of a string, so put a letter before it.
-    character.is_ascii_graphic() || format!("x{character}").escape_debug().nth(1) == Some(character)
+    let invisible = GeneralCategoryGroup::Other.union(GeneralCategoryGroup::Separator);
+    !invisible.contains(CodePointMapData::<GeneralCategory>::new().get(character))
 }
 
 /// Parses a quoted string as Go's `%q` scans it. Also returns the remaining text.

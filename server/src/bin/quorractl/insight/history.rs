@@ -91,7 +91,7 @@ fn all_pages(source: &mut Source, mut asked: Value) -> Result<Value, Failure> {
 fn line(version: &Value) -> String {
     let by = match version["by"].as_str() {
         // The name may come from a certificate and is untrusted, so escape control characters.
-        Some(name) => &name.escape_debug().to_string(),
+        Some(name) => &go::visible(name),
         None if version["by_cluster"] == true => "(lease expiry)",
         None => "-",
     };
