@@ -24,6 +24,7 @@ mod restore_point;
 mod setup;
 mod v2;
 mod v3;
+mod walk;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;

@@ -11,6 +11,7 @@ use walkdir::WalkDir;
 use super::directory::{Directory, Side};
 use super::error::Error;
 use super::shared::{self, Shared};
+use crate::walk;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -42,7 +43,10 @@ pub(super) fn entries(directory: &Directory) -> Result<Vec<Entry>, Error> {
     let roots = [(Kind::Client, "clients", 1), (Kind::Replaced, "replaced", 3)];
     for (kind, root, depth) in roots.into_iter().filter(|it| directory.join(it.1).exists()) {
         for file in WalkDir::new(directory.join(root)).max_depth(depth).sort_by_file_name() {
-            let file = file.map_err(|error| Error::Read(directory.join(root), error.into()))?;
+            let file = file.map_err(|error| {
+                let (path, cause) = walk::failure(&directory.join(root), error);
+                Error::Read(path, cause)
+            })?;
             if let Some(name) = file.file_name().to_string_lossy().strip_suffix(".crt") {
                 add(kind, if kind == Kind::Client { name } else { "" }, file.path().into());
             }

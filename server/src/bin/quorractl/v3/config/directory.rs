@@ -12,6 +12,7 @@ use walkdir::WalkDir;
 
 use super::tree::{self, BadName, Files};
 use crate::v3::revision_reader::BYTES_MAX;
+use crate::walk;
 
 pub(super) const PRIVATE_FILE: u32 = 0o600;
 pub(super) const PRIVATE_DIRECTORY: u32 = 0o700;
@@ -67,7 +68,10 @@ pub(super) fn list<E: From<FileError>>(
     let (mut entries, mut names) =
         (entries.filter_entry(|it| it.file_name() != ".git"), Vec::new());
     while let Some(entry) = entries.next() {
-        let entry = entry.map_err(|error| at(root)(error.into()))?;
+        let entry = entry.map_err(|error| {
+            let (path, cause) = walk::failure(root, error);
+            FileError::Io(path, cause)
+        })?;
         let name =
             entry.path().strip_prefix(root).expect("the walk began there").as_os_str().as_bytes();
         if entry.file_type().is_dir() {
