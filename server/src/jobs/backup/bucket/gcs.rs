@@ -34,6 +34,8 @@ pub(super) fn connect(bucket: &str, access: &Access) -> Result<Box<dyn Store>, S
     let builder = GoogleCloudStorageBuilder::new()
         .with_bucket_name(bucket)
         .with_base_url(base(&endpoint()?))
+        // Batches use the JSON API, which not every compatible store has.
+        .with_disable_bulk_delete(true)
         .with_credentials(Credentials::<GoogleSource>::new(access, &transport))
         .with_http_connector(transport);
     Ok(Box::new(builder.build().map_err(|error| error.to_string())?))
