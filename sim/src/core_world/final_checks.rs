@@ -176,9 +176,11 @@ impl CoreWorld {
         let moves = usize::from(self.swarm.faults.contains_key(&Fault::Membership)) + asked.count();
         let may_miss = (voters.len().saturating_sub(1) / 2).saturating_sub(moves);
         voters.retain(|seat| self.members[*seat].standing == Standing::Member);
-        // A new member that has not applied its own addition yet cannot be counted on for a quorum.
-        let joins = |m: &Member| {
-            m.replica().is_some_and(|it| !it.membership().members.contains_key(&m.identity.id))
+        // A new member that has not applied its own addition yet cannot be counted on for a quorum. One that
+        // is down may not have applied it either.
+        let joins = |m: &Member| match m.replica() {
+            Some(replica) => !replica.membership().members.contains_key(&m.identity.id),
+            None => m.standing == Standing::Member && !m.founder,
         };
         let is_gone = |m: &&Member| m.disk.is_damaged() || m.standing.is_gone() || joins(m);
         let gone = self.members.iter().filter(is_gone).count()

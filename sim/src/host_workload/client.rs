@@ -258,7 +258,11 @@ impl HostWorld {
     /// still has it open. Otherwise the client disconnects.
     fn check_line(&mut self, actor: usize) -> Verdict {
         let Some((operation, seat, wire, since)) = self.patient_call(actor) else { return Ok(()) };
-        self.check_silence((self.history.operations()[operation].call, seat, wire), since)?;
+        let Operation { call, request, .. } = &self.history.operations()[operation];
+        if self.may_await_download(request, since) {
+            return Ok(());
+        }
+        self.check_silence((*call, seat, wire), since)?;
         if self.fleet.now >= self.silence_ends(since) {
             self.leave(actor);
         }

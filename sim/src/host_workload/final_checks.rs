@@ -183,9 +183,11 @@ impl HostWorld {
         // A pending membership change may reduce the number of tolerated failures by one.
         let moves = usize::from(self.fleet.swarm.faults.contains_key(&Fault::Membership));
         let may_miss = (seats.len().saturating_sub(1) / 2).saturating_sub(moves);
-        // A new member that has not applied its own addition yet cannot be counted on for a quorum.
-        let joins = |m: &Machine| {
-            m.replica().is_some_and(|it| !it.membership().members.contains_key(&m.identity.id))
+        // A new member that has not applied its own addition yet cannot be counted on for a quorum. One that
+        // is down may not have applied it either.
+        let joins = |m: &Machine| match m.replica() {
+            Some(replica) => !replica.membership().members.contains_key(&m.identity.id),
+            None => m.standing == Standing::Member && m.founders.is_empty(),
         };
         let is_gone = |m: &&Machine| m.disk.is_damaged() || m.standing.is_gone() || joins(m);
         let gone = self.fleet.machines.iter().filter(is_gone).count()

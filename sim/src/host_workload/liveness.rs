@@ -5,7 +5,10 @@
 //!
 //! A "fast world" is a run without faults, and with a fast network and fast disks.
 
+use quorra_core::replica::Request;
 use quorra_core::store::alarm::Kind;
+use quorra_core::store::command::Body;
+use quorra_core::store::v3::Write;
 
 use super::{Actor, HISTORY, HostWorld};
 use crate::check::{Rule, Verdict};
@@ -41,6 +44,14 @@ impl HostWorld {
     /// When a silence that began at that time becomes too long.
     pub(super) fn silence_ends(&self, since: u64) -> u64 {
         since + if self.is_fast_since(since) { FAST_SILENCE } else { SLOW_SILENCE }
+    }
+
+    /// Whether a silent request may still be waiting for a tenant's snapshot download. A download blocks a
+    /// physical compaction, for ten more seconds if its client has vanished.
+    pub(super) fn may_await_download(&self, request: &Request, since: u64) -> bool {
+        matches!(request, Request::Write(Body::V3(Write::Compact { physical: true, .. })))
+            && self.tenants.is_some()
+            && self.fleet.now < since + SLOW_SILENCE
     }
 
     /// Checks a call whose connection has carried nothing since that time.
