@@ -52,6 +52,8 @@ class Row:
     stricter: bool = False
     # The result depends on the version of Go or etcd, so it is compared only with etcd 3.7.
     recent: bool = False
+    # An etcd that is built with Go 1.27 or newer gives the opposite result, and is not compared.
+    before_go_1_27: bool = False
     # Left out of the short form.
     slow: bool = False
     # Clients and peers present it with TLS 1.2 as well as with TLS 1.3.
@@ -201,7 +203,8 @@ def fields() -> list[Row]:
         Row("subject as TeletexString", True, leaf(subject=distinguished_name("J\u00f6rg", TELETEX))),
         Row("wildcard in a PrintableString", True, leaf(subject=distinguished_name("*.test", PRINTABLE))),
         Row("underscore in a PrintableString", False, leaf(subject=distinguished_name("a_b", PRINTABLE))),
-        Row("subject as UniversalString", False, leaf(subject=distinguished_name("a", UNIVERSAL))),
+        Row("subject as UniversalString", False, leaf(subject=distinguished_name("a", UNIVERSAL)),
+            before_go_1_27=True),
         Row("policy with a UUID", True, leaf(policies(private)), recent=True),
         Row("policy twice", False, leaf(policies("1.2.3", "1.2.3")), recent=True),
     ]
@@ -283,7 +286,7 @@ def hosts() -> list[Row]:
           for pattern, accepted in patterns.items()),
         Row("another address", True, named("IP:192.0.2.1"), [CLIENT]),
         Row("another address", False, named("IP:192.0.2.1"), [PEER, SERVER]),
-        Row("address in IPv6 form", True, named("IP:::ffff:127.0.0.1")),
+        Row("address in IPv6 form", True, named("IP:::ffff:127.0.0.1"), before_go_1_27=True),
         Row("name of the address", True, named("DNS:localhost"), [PEER]),
         Row("wildcard of another domain", False, named("DNS:*.other.test"), [PEER, SERVER]),
         Row("address as the common name", False, common_name, [SERVER]),
