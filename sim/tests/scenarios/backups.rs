@@ -93,6 +93,20 @@ fn a_new_series_gets_its_own_name_while_the_clock_stands_still() {
 }
 
 #[test]
+fn a_series_that_ends_before_1970_is_continued() {
+    let mut s = Scenario::new(1);
+    s.set_backup_schedule(seconds(3_600), seconds(3_600));
+    for years in [0, -60, 0] {
+        s.shift_clock(0, years * 365 * 86_400);
+        s.start_all();
+        s.put(0, "key", "value");
+        s.wait(seconds(10));
+        s.kill(0);
+    }
+    assert_eq!(s.backup_series_count(), 1);
+}
+
+#[test]
 fn a_damaged_full_backup_after_the_end_of_the_log_is_replaced() {
     let mut s = Scenario::new(3);
     s.set_backup_schedule(seconds(3_600), seconds(3_600));

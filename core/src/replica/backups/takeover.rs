@@ -112,7 +112,7 @@ impl Takeover {
         }
         // Compare the timestamp too: another history, or a copy of this one, can have the same index and
         // term.
-        match stamp_of(&entry.payload).filter(|stamp| stamp.0 > 0) {
+        match stamp_of(&entry.payload).filter(|stamp| stamp.0 != 0) {
             Some(stamp) => self.confirmed = (stamp == end.time).then_some(candidate),
             None if candidate.label.is_some() && entry.index > Index(1) => {
                 self.earlier = Some(entry.index.previous());
