@@ -24,7 +24,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(30);
 const FULL_RETRY: Duration = Duration::from_secs(1);
 /// When disk space is low, an early checkpoint must free more than `log_bytes_min` divided by this.
 const SHORT_PART: u64 = 32;
-/// For how many entries the checkpoint that a cluster was restored from is kept while there is no cluster key
+/// For how many entries a new or restored cluster puts off its first checkpoint while there is no cluster key
 /// (the secret with which members authenticate each other).
 ///
 /// The first leader normally commits that key at once, but a version before 0.3.0 with a peer secret never
@@ -149,16 +149,17 @@ impl Checkpoints {
             log_bytes: load.log,
             entries: applied.index.0.saturating_sub(base.0),
         };
-        // Keep the restored checkpoint until the cluster key is applied. Before that, a restarted member has
-        // only this checkpoint's hash to recognize the peers that were restored with it.
-        let keeps_restored = Bootstrap::is_initial_state(self.base())
+        // Until the cluster key is applied, a restarted member recognizes its peers only by how its log begins:
+        // with a restored checkpoint, or with none. A later checkpoint would hide that.
+        let is_new = base == Index(0) && state.is_unused();
+        let keeps_beginning = (is_new || Bootstrap::is_initial_state(self.base()))
             && state.cluster_key().is_none()
             && restart.entries < KEYLESS_ENTRIES_MAX;
         let is_useful = frees || restart.is_excessive(state.bytes(), self.log_bytes_min);
         // A checkpoint tells empty peers that the cluster has started, and they would then not bootstrap. So
         // take none before the first leader, however much the WAL has grown.
         let has_started = applied.term > Bootstrap::FOUNDED_BEHIND.term;
-        let due = self.is_wanted || is_useful && has_started && !keeps_restored;
+        let due = self.is_wanted || is_useful && has_started && !keeps_beginning;
         let begins = due && now >= self.not_before && self.taking.is_none();
         // Never take a checkpoint at index 1, which recovery would mistake for a restored state.
         if !begins || applied.index <= base || Bootstrap::is_initial_state(applied) {
@@ -339,5 +340,19 @@ mod tests {
             }
         }
         assert_eq!(checkpoints.base().index, Index(5), "the second one was not due");
+    }
+
+    /// With such a checkpoint, a restarted member would join a cluster that was restored without it, and could
+    /// replace its data.
+    #[test]
+    fn a_new_cluster_takes_no_routine_checkpoint_before_its_key() {
+        let load = Load { log: 1 << 20, disk: 1 << 20, is_short: false };
+        for (index, is_due) in [(4, false), (KEYLESS_ENTRIES_MAX, true)] {
+            let mut checkpoints = Checkpoints::new((1, 1_000), None, Vec::new());
+            let (mut bulk, mut effects) = (BulkLane::new(), Effects::new());
+            let (mut state, at) = (State::new(10), Position { term: Term(2), index: Index(index) });
+            checkpoints.begin_if_due(Instant(1), load, &mut state, at, &mut bulk, &mut effects);
+            assert_eq!(checkpoints.taking.is_some(), is_due, "at entry {index}");
+        }
     }
 }
