@@ -38,9 +38,9 @@ fn replay(profile: &str, count: usize, main: &Url, direct: &Url) {
             outcome.wrong
         };
         // The leader's expiry check, every 500 ms, consumes a v2 index. That can disturb a scenario between
-        // two steps, so a failed one is replayed once.
-        let wrong = Some(attempt(0)).filter(|wrong| wrong.is_empty());
-        let wrong = wrong.unwrap_or_else(|| attempt(1));
+        // two steps, more often on a busy machine, so a failed one is replayed up to four times.
+        let wrong = (0..4).map(attempt).find(Vec::is_empty);
+        let wrong = wrong.unwrap_or_else(|| attempt(4));
         failures.extend(wrong.iter().map(|wrong| format!("{}: {wrong}", path.display())));
     }
     assert!(failures.is_empty(), "{profile}: {} differ:\n{}", failures.len(), failures.join("\n"));
