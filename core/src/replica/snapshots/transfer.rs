@@ -375,6 +375,8 @@ mod tests {
             let applied = Position { term: Term(2), index: Index(6) };
             let load = Load { log: 1 << 40, disk: 0, is_short: false };
             let state = &mut State::new(10);
+            // A state without data and without a cluster key gets a checkpoint only on request.
+            transfers.checkpoints.want();
             transfers.advance(NOW, load, applied, state, &mut bulk, &mut effects);
             assert_eq!(bulk.in_flight(Purpose::Checkpoint), 1, "its own checkpoint has begun");
         }
