@@ -63,7 +63,7 @@ fn is_called(field: &Field, name: &str) -> bool {
     field.name == name || field.camel_case().eq(name.bytes())
 }
 
-/// Reads a field's null, value or list. Returns whether it was not null.
+/// Reads the JSON value of a field: null, a single value, or a list. Returns false for null.
 struct Values<'a>(&'a mut dyn Declared, &'a Field);
 
 impl<'de> DeserializeSeed<'de> for Values<'_> {

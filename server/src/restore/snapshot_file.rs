@@ -16,7 +16,7 @@ use crate::restore::etcd;
 /// A revision's time is rounded down to this many nanoseconds.
 const TIME_STEP: i64 = 1_000_000;
 
-/// The content of such a file.
+/// The content of a full backup, a checkpoint or an etcd snapshot.
 pub(super) struct SnapshotFile {
     pub(super) state: State,
     /// Its cluster had a continuous backup.
@@ -26,7 +26,8 @@ pub(super) struct SnapshotFile {
 }
 
 impl SnapshotFile {
-    /// Reads the file `name` in `parent`, which `source` names. None if it does not exist.
+    /// Reads the file `name` in the directory `parent`. `source` is the location of the file itself. Returns
+    /// `None` if the file does not exist.
     pub(super) fn read(
         source: &Location,
         parent: &mut Target,

@@ -11,8 +11,8 @@ use crate::raft::{Entry, Index, Position};
 use crate::replica::{Effect, Effects, ReadId};
 
 impl Storage {
-    /// Retains the WAL after one of the `wanted` indexes: the oldest that is followed by at most `bytes_max`
-    /// of WAL. Nothing is retained while disk space is low.
+    /// Retains the WAL after the oldest index in `wanted` for which that takes at most `bytes_max` bytes.
+    /// Nothing is retained for the backup if no index qualifies, or while disk space is low.
     pub(in crate::replica) fn keep_for_backup(
         &mut self,
         wanted: impl Iterator<Item = Index>,

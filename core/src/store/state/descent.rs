@@ -1,7 +1,8 @@
 //! Proves that one [history](crate::history) descends from another that began with `--force-new-cluster`.
 //!
-//! The cluster key cannot show that, because a history that was forced beside the other has the same key. The
-//! proof is that the descendant has inherited a *marker*: an ID that the ancestor has generated.
+//! The cluster key (the members' shared secret) cannot show that: two clusters that were forced separately
+//! from the same parent have the same key, although neither descends from the other. The proof is that the
+//! descendant has inherited a *marker*: an ID that the ancestor generated.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -21,33 +22,37 @@ impl State {
         DescentMarkers { ids, required, forced_members }
     }
 
-    /// The markers that only the descendants of this forced history have inherited, and how many are a proof.
+    /// Returns markers that identify the descendants of this forced history, and how many of them another
+    /// history must have to count as a descendant.
     ///
-    /// They take the place of [`HistoryId::marker`](crate::history::HistoryId::marker), which versions before
-    /// 0.5.0 did not store. There are none if that one is stored.
+    /// They substitute for [`HistoryId::marker`](crate::history::HistoryId::marker), which versions before
+    /// 0.5.0 did not store. The list is empty if this state has that marker.
     fn inherited_markers(&self) -> (Vec<MemberId>, usize) {
         let membership = self.membership();
         if self.history().is_none_or(|it| membership.removed.contains(&it.id.marker())) {
             return (Vec::new(), 0);
         }
         let fork = self.metadata.lineage.filter(|it| it.forced.is_some()).map(|it| it.parent.index);
-        // Below level 3, one of these markers is this history's own, and the others are its ancestors'.
+        // Below format level 3, each forced start leaves one marker. This history's own marker cannot be told
+        // apart from those of its ancestors, so a descendant must have all of them.
         let starts =
             Vec::from_iter(fork_marker::below_level_three(membership).take(MARKERS_MAX + 1));
         if let (None, required @ 1..=MARKERS_MAX) = (fork, starts.len()) {
             return (starts, required);
         }
-        // Skip the term of the forced start, which two copies of one directory begin with the same command. A
-        // command of any later term carries the time and the process that proposed it.
+        // Otherwise use the markers of the terms since the fork, each derived from the term's first command.
+        // Skip the term of the forced start: two copies of a data directory that are forced separately begin
+        // it with the same command. In later terms, commands differ by timestamp and proposing process.
         let terms = fork.into_iter().flat_map(|index| self.term_marks().ids_after(index).skip(1));
         let terms = Vec::from_iter(terms);
-        // A descendant lacks the newer terms, and may have forgotten the older ones.
+        // Sample the whole range, and require only one match: a descendant lacks the terms after its own
+        // fork, and may have dropped the oldest ones, because a state remembers a limited number of terms.
         let sample = terms.iter().step_by(terms.len().div_ceil(MARKERS_MAX).max(1));
         (sample.copied().collect(), 1)
     }
 
-    /// The IDs of all removed members and markers, with those in `wanted` first. The marker of a term is only
-    /// included if it is wanted.
+    /// The IDs of all removed members, including the markers stored among them, and those term markers that
+    /// are in `wanted`. IDs in `wanted` come first, so that they are kept if the caller truncates the list.
     pub fn removed_and_markers<'a>(
         &'a self,
         wanted: &'a BTreeSet<MemberId>,

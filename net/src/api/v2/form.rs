@@ -1,7 +1,7 @@
-//! What a v2 request carries beside its path: the fields of its query and of its form body.
+//! The parameters of a v2 request: the fields of its query string and of its form body.
 //!
-//! Parsed as Go's `net/http` parses them, with its texts for what is malformed, because etcd
-//! passes those texts on. A body's fields come before the query's, and the first of a name wins.
+//! Parsing and error messages match Go's `net/http`, because etcd returns those messages to the client. Body
+//! fields come before query fields, and if a name is repeated, its first value is used.
 
 use std::borrow::Cow;
 
@@ -41,7 +41,7 @@ impl<'a> Form<'a> {
         }
     }
 
-    /// Whether there are none.
+    /// Whether the form has no fields.
     pub(super) fn is_empty(&self) -> bool {
         self.fields.is_empty()
     }

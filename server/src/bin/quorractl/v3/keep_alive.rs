@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::client::{CallError, Client, Kind};
 
-/// How long the first renewal may take, before the lease's time is known.
+/// The timeout of the first renewal, when the lease's TTL is not yet known.
 const FIRST: Duration = Duration::from_secs(5);
 /// The pause before a broken stream is reopened.
 const PAUSE: Duration = Duration::from_millis(500);

@@ -21,7 +21,8 @@ pub(super) trait Source: PartialEq + Sized + Send + Sync + 'static {
     /// The error message if no credentials are found. It names the variables to set.
     const MISSING: &str;
 
-    /// The source that variables or files name. It is never a metadata service.
+    /// The source set by environment variables or credential files, if any. It is never a metadata service,
+    /// which requires `--backup-use-metadata-service`.
     fn configured() -> Result<Option<Self>, String>;
     fn metadata_service() -> Result<Self, String>;
     fn issuer(&self, transport: &Transport) -> Result<Issuer<Self::Credential>, String>;

@@ -27,7 +27,8 @@ pub(crate) fn memory_bytes() -> Option<u64> {
     Some(system.total_memory()).filter(|bytes| *bytes > 0)
 }
 
-/// All the host's memory counts as room, because macOS adds swap space for other processes on demand.
+/// Returns a function that measures this process's memory use and its limit. The limit is the host's total
+/// memory, not its free memory, because macOS grows its swap space on demand to page out other processes.
 pub(crate) fn room_gauge() -> impl Fn() -> Option<Room> + Send {
     let (resident, host) = (ResidentMemory::open(), memory_bytes());
     move || {
