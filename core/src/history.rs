@@ -69,12 +69,12 @@ impl fmt::Display for HistoryId {
 /// The limit on [`DescentMarkers`], which must fit in a peer handshake.
 pub(crate) const MARKERS_MAX: usize = 32;
 
-/// What a history tells others about the forced starts that have led to it.
+/// What a member reports to other histories about the forced starts that led to its own history.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DescentMarkers {
-    /// What its descendants have inherited, if a version before 0.5.0 has forced it.
+    /// The markers that its descendants inherit. Empty unless a version before 0.5.0 forced this history.
     pub(crate) ids: Vec<MemberId>,
-    /// How many of them are a proof.
+    /// How many of `ids` another history must have to count as a descendant.
     pub(crate) required: usize,
     /// The members that version 0.5.0 or later has forced, oldest first.
     pub(crate) forced_members: Vec<MemberId>,
