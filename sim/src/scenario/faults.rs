@@ -180,6 +180,11 @@ impl Scenario {
         self.harm_disk(at, Fault::FailedSync);
     }
 
+    /// Reads of the WAL and of snapshots fail with an I/O error.
+    pub fn fail_reads(&mut self, at: usize) {
+        self.harm_disk(at, Fault::FailedReads);
+    }
+
     fn harm_disk(&mut self, at: usize, fault: Fault) {
         let fleet = self.step(&format!("{fault:?} on m{at}"));
         fleet.machines[at].disk.harm(fault, &mut fleet.chance);

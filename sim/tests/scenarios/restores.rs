@@ -142,3 +142,37 @@ fn a_restored_member_that_is_short_of_space_remembers_its_restore() {
     let restored = s.replica(0).expect("it runs");
     assert_eq!((restored.standing().is_restored(), restored.state().revision()), (true, 6));
 }
+
+/// A failed read makes the leader request a new checkpoint. If that lacked the cluster key, the restarted
+/// leader would no longer know which peers were restored with it, and would accept any history.
+#[test]
+fn a_restored_leader_that_cannot_read_its_snapshot_remembers_its_restore() {
+    let mut s = Scenario::start(3);
+    let snapshot = saved(&mut s);
+    (0..2).for_each(|at| s.restore(at, &snapshot));
+    s.wipe(2);
+    s.set(2, Flag::Existing);
+    (0..3).for_each(|at| s.restart(at));
+    for (a, b) in [(0, 1), (0, 2), (1, 2)] {
+        s.set_round_trip(a, b, seconds(1) / 5);
+    }
+    let leader = s.leader();
+    let other = 1 - leader;
+    s.kill(other);
+    // The read for the empty member fails. A new checkpoint would be verified after the disk has recovered.
+    s.fail_reads(leader);
+    s.slow_disk(leader, seconds(1) / 2);
+    s.wait(seconds(1) / 2);
+    s.isolate(2);
+    s.heal_disk(leader);
+    s.wait(seconds(5));
+    s.restart(leader);
+    s.until("the old leader runs", |s| s.replica(leader).is_some());
+    let restarted = s.replica(leader).expect("it runs");
+    assert!(restarted.state().cluster_key().is_none(), "no quorum has stored the key");
+    assert!(restarted.standing().is_restored());
+
+    s.heal();
+    s.restart(other);
+    (0..3).for_each(|at| s.expect(at, "key", "saved"));
+}

@@ -364,7 +364,9 @@ mod tests {
             (later, Some(LEADER), 6, true),
         ];
         for (now, leader, committed, is_given_up) in rows {
-            let mut transfers = Transfers::new(Checkpoints::new((0, 1_000), None, Vec::new()), 100);
+            let earlier = Published { at: Position { term: Term(1), index: Index(3) }, bytes: 0 };
+            let checkpoints = Checkpoints::new((0, 1_000), Some(earlier), Vec::new());
+            let mut transfers = Transfers::new(checkpoints, 100);
             let (mut bulk, mut effects) = (BulkLane::new(), Effects::new());
             let half = part(&whole(7), 0, 30);
             assert_eq!(receive(&mut transfers, LEADER, half, &mut bulk), Taken::Whole);
@@ -375,8 +377,6 @@ mod tests {
             let applied = Position { term: Term(2), index: Index(6) };
             let load = Load { log: 1 << 40, disk: 0, is_short: false };
             let state = &mut State::new(10);
-            // A state without data and without a cluster key gets a checkpoint only on request.
-            transfers.checkpoints.want();
             transfers.advance(NOW, load, applied, state, &mut bulk, &mut effects);
             assert_eq!(bulk.in_flight(Purpose::Checkpoint), 1, "its own checkpoint has begun");
         }

@@ -117,8 +117,8 @@ impl Checkpoints {
         KEPT_TIMES * self.log_bytes_min.max(self.disk_bytes())
     }
 
-    /// Requests a checkpoint as soon as there is a new entry to cover. Returns false if one was already
-    /// requested or in progress.
+    /// Requests a checkpoint as soon as there is a new entry to cover and, in a new or restored cluster, a
+    /// cluster key. Returns false if one was already requested or in progress.
     pub(crate) fn want(&mut self) -> bool {
         let is_news = !self.is_wanted && self.taking.is_none();
         self.is_wanted |= is_news;
@@ -150,7 +150,8 @@ impl Checkpoints {
             entries: applied.index.0.saturating_sub(base.0),
         };
         // Until the cluster key is applied, a restarted member recognizes its peers only by how its log begins:
-        // with a restored checkpoint, or with none. A later checkpoint would hide that.
+        // with a restored checkpoint, or with none. A later checkpoint would hide that, here and on the
+        // followers that receive it. So even a requested one waits for the key.
         let is_new = base == Index(0) && state.is_unused();
         let keeps_beginning = (is_new || Bootstrap::is_initial_state(self.base()))
             && state.cluster_key().is_none()
@@ -159,7 +160,7 @@ impl Checkpoints {
         // A checkpoint tells empty peers that the cluster has started, and they would then not bootstrap. So
         // take none before the first leader, however much the WAL has grown.
         let has_started = applied.term > Bootstrap::FOUNDED_BEHIND.term;
-        let due = self.is_wanted || is_useful && has_started && !keeps_beginning;
+        let due = (self.is_wanted || is_useful && has_started) && !keeps_beginning;
         let begins = due && now >= self.not_before && self.taking.is_none();
         // Never take a checkpoint at index 1, which recovery would mistake for a restored state.
         if !begins || applied.index <= base || Bootstrap::is_initial_state(applied) {
@@ -321,7 +322,8 @@ mod tests {
     /// it is being written must not cause a second checkpoint.
     #[test]
     fn a_checkpoint_that_is_being_taken_is_not_wanted_again() {
-        let mut checkpoints = Checkpoints::new((u64::MAX, 1_000), None, Vec::new());
+        let earlier = Published { at: Position { term: Term(1), index: Index(3) }, bytes: 0 };
+        let mut checkpoints = Checkpoints::new((u64::MAX, 1_000), Some(earlier), Vec::new());
         let (mut bulk, mut effects, mut state) = (BulkLane::new(), Effects::new(), State::new(10));
         assert!(checkpoints.want() && !checkpoints.want());
         let (now, load) = (Instant(1), Load { log: 0, disk: 0, is_short: false });
@@ -345,10 +347,11 @@ mod tests {
     /// With such a checkpoint, a restarted member would join a cluster that was restored without it, and could
     /// replace its data.
     #[test]
-    fn a_new_cluster_takes_no_routine_checkpoint_before_its_key() {
+    fn a_new_cluster_takes_no_checkpoint_before_its_key() {
         let load = Load { log: 1 << 20, disk: 1 << 20, is_short: false };
         for (index, is_due) in [(4, false), (KEYLESS_ENTRIES_MAX, true)] {
             let mut checkpoints = Checkpoints::new((1, 1_000), None, Vec::new());
+            checkpoints.want();
             let (mut bulk, mut effects) = (BulkLane::new(), Effects::new());
             let (mut state, at) = (State::new(10), Position { term: Term(2), index: Index(index) });
             checkpoints.begin_if_due(Instant(1), load, &mut state, at, &mut bulk, &mut effects);
