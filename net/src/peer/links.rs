@@ -476,7 +476,7 @@ impl Links {
                     self.read_announcement(now, connection, &frame)?;
                 }
                 (Role::Outgoing(id, lane), Kind::Welcome) => {
-                    self.welcomed(now, id, lane, connection, &Signed::get(&frame)?)?;
+                    self.welcomed(now, id, lane, connection, &Signed::get(&frame)?);
                 }
                 (Role::Outgoing(id, lane), _) => {
                     self.refused(now, id, lane, connection, &Signed::get(&frame)?);

@@ -50,6 +50,7 @@ const TABLE: &[Row] = &[
     ),
     (&["history", "serves clients again"], 5, &[(Any, &[Fork, Damage])]),
     (&["cluster ID mismatch"], 0, &[(Any, &[Fork]), (Own, &[HostileClient])]),
+    (&["cannot authenticate peer"], 5, &[(Any, &[Fork]), (Own, &[HostileClient])]),
     (&["cannot read a message from peer"], 0, &[(Own, &[HostileClient])]),
     (&["unsupported protocol version"], 0, &[(Any, &[OldVersion]), (Own, &[HostileClient])]),
     (&["too many connections", "an etcd member tried to connect"], 0, &[]),

@@ -39,7 +39,7 @@ use quorra_core::peer_key::{PeerKey, Proof};
 use quorra_core::time::{Duration, Instant};
 
 use super::channel::{GREETING_TIME, Role};
-use super::{Links, Outgoing};
+use super::{Links, Order, Outgoing};
 use crate::machine::ConnectionId;
 use crate::peer::frame::{self, Kind};
 use crate::peer::handshake::{Lane, Rejection, Signed};
@@ -47,7 +47,29 @@ use crate::peer::handshake::{Lane, Rejection, Signed};
 /// After this long without a key, a member also accepts peers that are not in its member list.
 const KEYLESS_TIME: Duration = Duration::from_secs(15);
 
-const OTHER_KEY: &str = "the peer has the same cluster ID, but was bootstrapped separately";
+/// Why a peer's proof was not accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ProofError {
+    /// Its response was not authenticated with this member's peer secret.
+    OtherSecret,
+    /// Its response was authenticated with another cluster key.
+    OtherKey,
+    /// It has dialed this member, and sent an invalid proof for its hello.
+    InvalidHello,
+}
+
+impl ProofError {
+    fn reason(self) -> &'static str {
+        match self {
+            Self::OtherSecret => {
+                "the peer did not prove that it belongs to the cluster. Check that all members \
+                 have the same --peer-secret-file"
+            }
+            Self::OtherKey => "the peer has the same cluster ID, but was bootstrapped separately",
+            Self::InvalidHello => "the connecting peer does not belong to the cluster",
+        }
+    }
+}
 
 /// The cluster key, with which this member creates and verifies proofs.
 #[derive(Debug, Default)]
@@ -90,17 +112,13 @@ impl Keys {
         member: MemberId,
         hello: &[u8],
         answer: &Signed<T>,
-    ) -> Result<bool, DecodeError> {
+    ) -> Result<bool, ProofError> {
         let Some(key) = self.of(member) else { return Ok(false) };
         match answer.is_proven(&key, hello) {
             Some(true) => Ok(true),
             None if !self.is_given => Ok(false),
-            _ if self.is_given => Err(DecodeError {
-                rule: "the peer did not prove that it belongs to the cluster. Check that all \
-                       members have the same --peer-secret-file",
-                offset: 0,
-            }),
-            _ => Err(DecodeError { rule: OTHER_KEY, offset: 0 }),
+            _ if self.is_given => Err(ProofError::OtherSecret),
+            _ => Err(ProofError::OtherKey),
         }
     }
 
@@ -112,7 +130,7 @@ impl Keys {
         hello: &[u8],
         answer: &Signed<T>,
     ) -> bool {
-        !self.is_given && self.examine(member, hello, answer).is_err()
+        self.examine(member, hello, answer) == Err(ProofError::OtherKey)
     }
 
     /// Formats a rejection for a log line.
@@ -155,35 +173,38 @@ impl Links {
             {
                 found.shows_by = Some(now + GREETING_TIME);
             }
-            if let Err(error) = self.examine(connection) {
-                self.abandon(now, connection, error.rule);
-            }
+            self.examine(now, connection);
             self.prove(now, connection);
             self.introduce(now, connection);
         }
     }
 
-    /// Verifies the proof of an incoming connection, once both the proof and the key are available.
-    ///
-    /// # Errors
-    /// If the proof is invalid.
-    pub(super) fn examine(&mut self, connection: ConnectionId) -> Result<(), DecodeError> {
-        let Some(found) = self.connections.get_mut(&connection) else { return Ok(()) };
-        let (Role::Incoming(id, _), Some(proof)) = (found.role, found.proof) else {
-            return Ok(());
-        };
+    /// Verifies the proof of an incoming connection, once both the proof and the key are available. Closes
+    /// the connection if the proof is invalid.
+    pub(super) fn examine(&mut self, now: Instant, connection: ConnectionId) {
+        let Some(found) = self.connections.get_mut(&connection) else { return };
+        let (Role::Incoming(id, _), Some(proof)) = (found.role, found.proof) else { return };
         if !self.keys.are_known() {
-            return Ok(());
+            return;
         }
         if !self.keys.accept(id, &found.hello, &proof) {
-            return Err(DecodeError {
-                rule: "the connecting peer does not belong to the cluster",
-                offset: 0,
-            });
+            return self.close_unauthenticated(now, id, connection, ProofError::InvalidHello);
         }
         found.proven = true;
         found.shows_by = None;
-        Ok(())
+    }
+
+    /// Logs that a peer has failed authentication, and closes its connection.
+    pub(super) fn close_unauthenticated(
+        &mut self,
+        now: Instant,
+        id: MemberId,
+        connection: ConnectionId,
+        error: ProofError,
+    ) {
+        let text = format!("cannot authenticate peer {}: {}", self.label(id), error.reason());
+        self.orders.push_back(Order::Complain("unauthenticated peers", text));
+        self.abandon(now, connection, error.reason());
     }
 
     /// Sends the proof for this member's hello, once, as soon as a key is available.

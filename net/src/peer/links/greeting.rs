@@ -99,7 +99,8 @@ impl Links {
         let Some(found) = self.connections.get_mut(&connection) else { return Ok(()) };
         found.proof = Some(proof);
         if found.role != Role::Claimant {
-            return self.examine(connection);
+            self.examine(now, connection);
+            return Ok(());
         }
         let hello = Hello::get(&found.hello)?;
         found.proven = self.keys.accept(hello.from, &found.hello, &proof);
@@ -236,22 +237,25 @@ impl Links {
         lane: Lane,
         connection: ConnectionId,
         welcome: &Signed<Welcome>,
-    ) -> Result<(), DecodeError> {
+    ) {
         if self.close_if_occupied(now, id, connection, None) {
-            return Ok(());
+            return;
         }
-        let Some(found) = self.connections.get_mut(&connection) else { return Ok(()) };
+        let Some(found) = self.connections.get_mut(&connection) else { return };
         if self.keys.is_of_other_cluster(id, &found.hello, welcome) {
             self.orders.push_back(Order::OtherCluster(id));
         }
-        let is_proven = self.keys.examine(id, &found.hello, welcome)?;
+        let is_proven = match self.keys.examine(id, &found.hello, welcome) {
+            Ok(is_proven) => is_proven,
+            Err(error) => return self.close_unauthenticated(now, id, connection, error),
+        };
         found.open = true;
         found.proven = welcome.has_proof();
         let newest_caller = found.newest_caller;
         // If the cluster was restored but this peer was left out, the position in its welcome refers to the
         // old history's log.
         let may_be_missed = self.may_be_missed(id);
-        let Some(peer) = self.peers.get_mut(&id) else { return Ok(()) };
+        let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.foreign = None;
         if is_proven {
             peer.seen = peer.seen.max(Some(welcome.value.incarnation));
@@ -268,7 +272,6 @@ impl Links {
         self.introduce(now, connection);
         self.review(id);
         self.disconnect_foreign(now);
-        Ok(())
     }
 
     /// Handles a rejection. One that would stop this member must be authenticated or, if this member has no

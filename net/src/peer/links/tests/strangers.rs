@@ -154,3 +154,30 @@ fn a_key_of_the_operators_lets_nobody_in_who_lacks_it() {
     assert_eq!(ups, ["1 up 2 1", "2 up 1 2"]);
     assert!(seen.iter().any(|line| line.contains("have the same --peer-secret-file")), "{seen:?}");
 }
+
+/// A member without a key accepts a listed peer, and may get another cluster's key before the handshake ends.
+/// The peer's messages are well-formed, so the log must not blame its version.
+#[test]
+fn a_peer_with_another_key_is_reported_as_unauthenticated_and_not_as_unreadable() {
+    let mut links = Links::new(MemberId(1), Incarnation(1), 0);
+    let now = Instant(0);
+    links.set_members(now, &membership(&[1, 2]));
+    let connection = ConnectionId(1_000_000);
+    links.accept(now, connection);
+    links.receive(now, connection, &forged(2, 1), &mark);
+    assert!(links.contains(connection));
+    links.set_key(now, PeerKey::of_text(b"drawn"));
+    let mut proof = BytesMut::new();
+    frame::put(&mut proof, Kind::Proof, |out| out.extend_from_slice(&[7; 32]));
+    links.receive(now, connection, &proof, &mark);
+    assert!(!links.contains(connection));
+    let reports = std::iter::from_fn(|| links.next_order()).filter_map(|order| match order {
+        Order::Complain(_, line) => Some(line),
+        Order::Unreadable(_) => Some("unreadable".into()),
+        _ => None,
+    });
+    assert_eq!(
+        Vec::from_iter(reports),
+        ["cannot authenticate peer 2: the connecting peer does not belong to the cluster"]
+    );
+}
