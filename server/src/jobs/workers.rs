@@ -157,9 +157,22 @@ fn perform(hashing: Hashing, cost: u32) -> JobResult {
         }
         // A malformed stored hash matches no password.
         Hashing::Comparison(password, hash) => {
-            JobResult::Verified(bcrypt::verify(&password.0, &hash.0).unwrap_or(false))
+            let matches = |hash: String| bcrypt::verify(&password.0, &hash).unwrap_or(false);
+            JobResult::Verified(canonical_hash(&hash.0).is_some_and(matches))
         }
     }
+}
+
+/// Removes what etcd ignores in a stored hash, and the `bcrypt` crate would reject: bytes after its end, such
+/// as a newline, and the four unused bits of the salt. etcd stores a client's own hash unchanged.
+fn canonical_hash(hash: &str) -> Option<String> {
+    const HASH_BYTES: usize = 60;
+    const LAST_SALT_DIGIT: usize = 28;
+    let digits = base64::alphabet::BCRYPT.as_str().as_bytes();
+    let mut bytes = hash.as_bytes().get(..HASH_BYTES)?.to_vec();
+    let value = digits.iter().position(|digit| *digit == bytes[LAST_SALT_DIGIT])?;
+    bytes[LAST_SALT_DIGIT] = digits[value & 0b11_0000];
+    String::from_utf8(bytes).ok()
 }
 
 #[cfg(test)]
@@ -171,6 +184,28 @@ mod tests {
 
     fn password(text: &str) -> Password {
         Password(Bytes::copy_from_slice(text.as_bytes()))
+    }
+
+    #[test]
+    fn a_stored_hash_may_have_what_etcd_ignores() {
+        let parts = bcrypt::hash_with_salt("secret", COST, [0; 16]).expect("the cost is valid");
+        let hash = parts.format_for_version(bcrypt::Version::TwoY);
+        let with_last_salt_digit = |digit| format!("{}{digit}{}", &hash[..28], &hash[29..]);
+        let rows = [
+            (format!("{hash}\n"), true),
+            (with_last_salt_digit('N'), true),
+            (with_last_salt_digit('O'), false),
+            (with_last_salt_digit('é'), false),
+            (hash[..59].to_owned(), false),
+            (String::new(), false),
+        ];
+        for (stored, is_valid) in rows {
+            for (text, is_right) in [("secret", is_valid), ("wrong", false)] {
+                let comparison = Hashing::Comparison(password(text), PasswordHash(stored.clone()));
+                let is_accepted = matches!(perform(comparison, COST), JobResult::Verified(true));
+                assert_eq!(is_accepted, is_right, "{text} against {stored:?}");
+            }
+        }
     }
 
     fn matches(given: &str, stored: &str) -> bool {
