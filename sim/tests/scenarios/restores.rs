@@ -176,3 +176,21 @@ fn a_restored_leader_that_cannot_read_its_snapshot_remembers_its_restore() {
     s.restart(other);
     (0..3).for_each(|at| s.expect(at, "key", "saved"));
 }
+
+/// The leader cannot replace its snapshot before the cluster key is committed, and its quorum needs an empty
+/// member.
+#[test]
+fn a_restored_leader_that_cannot_read_its_snapshot_hands_over() {
+    let mut s = Scenario::start(5);
+    let snapshot = saved(&mut s);
+    (0..2).for_each(|at| s.restore(at, &snapshot));
+    for at in 2..5 {
+        s.wipe(at);
+        s.set(at, Flag::Existing);
+        (0..2).for_each(|restored| s.set_round_trip(restored, at, seconds(1) / 5));
+    }
+    (0..5).for_each(|at| s.restart(at));
+    let leader = s.leader();
+    s.fail_reads(leader);
+    (0..5).for_each(|at| s.expect(at, "key", "saved"));
+}

@@ -1,10 +1,12 @@
 //! Notices that a leader cannot commit because its snapshot is unusable.
 //!
 //! After a failed transfer, the leader writes a new snapshot. That needs a newly committed entry, because a
-//! snapshot's file is named after its index. If the followers that wait for the snapshot are needed for a
-//! quorum, no entry is ever committed. Only another leader, with its own files, can then make progress.
+//! snapshot's file is named after its index, and a restored one is replaced only after the cluster key is
+//! committed. If the followers that wait for the snapshot are needed for a quorum, no entry is ever
+//! committed. Only another leader, with its own files, can then make progress.
 
 use crate::raft::{Index, Raft, Term};
+use crate::replica::Bootstrap;
 use crate::time::{Duration, Instant};
 
 /// The failed transfers since the commit index has stopped at the leader's snapshot.
@@ -22,7 +24,11 @@ impl Deadlock {
     pub(super) fn on_failure(&mut self, now: Instant, snapshot: Index, raft: &Raft) {
         let at = (raft.term(), raft.commit_index());
         let first = self.0.take().filter(|it| it.at == at).map_or(now, |it| it.first);
-        if snapshot == raft.commit_index() && snapshot < raft.last().index {
+        // A restored member writes the entry after its snapshot itself, and counts it as committed.
+        let is_restored = snapshot == Bootstrap::FOUNDED_BEHIND.index;
+        let needs_commit = raft.commit_index() == snapshot
+            || is_restored && raft.commit_index() == snapshot.next();
+        if needs_commit && raft.commit_index() < raft.last().index {
             self.0 = Some(Failures { at, first, last: now });
         }
     }
