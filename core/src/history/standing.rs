@@ -97,6 +97,11 @@ impl Root {
         self.id
     }
 
+    /// The state that the history began with, if the key says so.
+    pub(crate) fn foundation(self) -> Option<Foundation> {
+        self.beginning.map(|(foundation, _)| foundation)
+    }
+
     /// Whether the two keys must belong to different histories. A leader proposes only one key, so a history
     /// cannot have two from the same term.
     fn excludes(self, other: Self) -> bool {
@@ -198,8 +203,7 @@ impl Standing {
             (Initial { foundation, proposed, confirmed }, Member { root, .. }) => {
                 // A key that names no foundation counts as having begun empty. It may belong to the old
                 // cluster that a restore replaces, whose log must never be applied to the restored state.
-                let began_otherwise =
-                    root.beginning.map_or(Foundation::EMPTY, |(it, _)| it) != foundation;
+                let began_otherwise = root.foundation().unwrap_or(Foundation::EMPTY) != foundation;
                 if began_otherwise || proposed.is_some_and(|proposed| proposed.excludes(root)) {
                     return Some(Conflict::Separate);
                 }
@@ -215,7 +219,7 @@ impl Standing {
         match self.stage {
             Stage::Open | Stage::Upgraded { .. } => None,
             Stage::Initial { foundation, .. } => Some(foundation),
-            Stage::Member { root, .. } => root.beginning.map(|(foundation, _)| foundation),
+            Stage::Member { root, .. } => root.foundation(),
         }
     }
 

@@ -1,7 +1,7 @@
 //! A member serves nothing before it has caught up once.
 
 use quorra_core::disk::File;
-use quorra_core::history::Stage;
+use quorra_core::history::{Foundation, Root, Stage};
 use quorra_core::identity::MemberId;
 use quorra_core::peer_key::PeerKey;
 use quorra_core::replica::{Bootstrap, Failure, Message, Read, Replica, Request};
@@ -193,4 +193,26 @@ fn a_joining_member_does_not_take_the_first_snapshot_for_its_own_restore() {
         assert!(cluster.nodes[&id].files.contains_key(&File::Checkpoint(1)));
         cluster.kill(id);
     }
+}
+
+/// Otherwise it would accept any peer, and could lead a cluster that was restored without it.
+#[test]
+fn an_initial_member_that_has_lost_its_mark_file_knows_how_its_log_began() {
+    let mut cluster = Cluster::started(3);
+    let leader = cluster.leader().expect("it was started");
+    (1..=3).map(MemberId).filter(|id| *id != leader).for_each(|id| cluster.kill(id));
+    let key = replica(&cluster, leader).first_key(PeerKey::of_text(b"key"));
+    let proposed = Some(Root::of(&key));
+    cluster.ask(leader, Request::Write(Body::ClusterKey(key)));
+    cluster.kill(leader);
+    cluster.start(leader);
+    pass(&mut cluster, Duration::from_secs(1));
+    cluster.kill(leader);
+    let files = &mut cluster.nodes.get_mut(&leader).expect("it is a member").files;
+    assert!(files.remove(&File::Mark).is_some() && !files.contains_key(&File::Origin));
+    cluster.start(leader);
+    assert_eq!(
+        replica(&cluster, leader).standing().stage,
+        Stage::Initial { foundation: Foundation::EMPTY, proposed, confirmed: None }
+    );
 }

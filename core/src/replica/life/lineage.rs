@@ -46,6 +46,14 @@ impl Replica {
             (None, Beginning::OlderVersion) if self.is_upgrading() && !state.is_unused() => {
                 Stage::Upgraded { proposed: self.proposed_key() }
             }
+            // A member that has lost its `mark` file also seems to come from an older version. A key in its
+            // log still says how that log began.
+            (None, Beginning::OlderVersion)
+                if let Some(root) = self.proposed_key()
+                    && let Some(foundation) = root.foundation() =>
+            {
+                Stage::Initial { foundation, proposed: Some(root), confirmed: None }
+            }
             (None, _) => Stage::Open,
         };
         Standing::new(stage, state.revision(), self.machine.applied().index.0)
