@@ -16,6 +16,8 @@ use crate::proto::{
 
 /// How long a membership change is repeated while the cluster cannot accept it.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// How long a membership change waits for running voters to count as started.
+const START_TIME: Duration = Duration::from_secs(5);
 /// How long `Cluster::survey` waits for the cluster to have quorum.
 const SURVEY_TIME: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(200);
@@ -211,7 +213,7 @@ impl<'a, E: Environment> Cluster<'a, E> {
         step: Step,
         route: &mut PeerRoute,
     ) -> Result<Vec<Member>, Error> {
-        let deadline = self.environment.now() + PATIENCE;
+        let began = self.environment.now();
         loop {
             // A change that timed out may have been applied, so each attempt first reads the member list.
             let (members, result) = match self.list().await {
@@ -227,17 +229,21 @@ impl<'a, E: Environment> Cluster<'a, E> {
                 Err(error) => (Vec::new(), Err(error)),
             };
             if let Err(error) = result {
-                let is_patient = step == Step::Await || self.environment.now() < deadline;
+                let now = self.environment.now();
+                let is_patient = step == Step::Await || now < began + PATIENCE;
                 let text = format!("cannot {step}: {error}");
                 match error.cause() {
                     Cause::LearnerBehind => {}
+                    Cause::NotStarted if now < began + START_TIME => {}
                     Cause::Unavailable | Cause::Outdated if is_patient => {}
                     Cause::Unavailable => return Err(Error::Busy(text)),
                     Cause::TooManyLearners => {
                         return Err(Error::Busy(naming_learner(text, &members)));
                     }
                     Cause::Unauthorized => return Err(Error::Unauthorized(text)),
-                    Cause::Outdated | Cause::Other => return Err(Error::Failed(text)),
+                    Cause::Outdated | Cause::NotStarted | Cause::Other => {
+                        return Err(Error::Failed(text));
+                    }
                 }
             }
             self.environment.sleep(PAUSE).await;

@@ -25,6 +25,8 @@ pub(super) enum Cause {
     Outdated,
     /// The learner has not caught up yet.
     LearnerBehind,
+    /// Too few voters have published their names, which a new member does just after it has caught up.
+    NotStarted,
     TooManyLearners,
     Unauthorized,
     Other,
@@ -46,6 +48,7 @@ impl CallError {
             "can only promote a learner member which is in sync with leader" => {
                 Cause::LearnerBehind
             }
+            "re-configuration failed due to not enough started members" => Cause::NotStarted,
             "too many learner members in cluster" => Cause::TooManyLearners,
             "user name is empty"
             | "user name not found"

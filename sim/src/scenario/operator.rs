@@ -196,6 +196,12 @@ impl Scenario {
         self.command(Command::Add { at, is_learner: true });
     }
 
+    /// `member add`. The machine gets [`Flag::Existing`], and stays stopped.
+    pub fn add_voter(&mut self, at: usize) {
+        self.set(at, Flag::Existing);
+        self.command(Command::Add { at, is_learner: false });
+    }
+
     /// Adds an empty machine as a learner, starts it, and promotes it.
     #[track_caller]
     pub fn join(&mut self, at: usize) {

@@ -13,6 +13,21 @@ pub(crate) fn a_member_that_never_started_is_retired() {
     assert_eq!(s.replica(0).map(|it| it.membership().members.len()), Some(3));
 }
 
+/// The cluster refuses the second removal until the new voter has published its name.
+#[test]
+fn a_retirement_waits_for_a_voter_that_has_just_started() {
+    let mut s = Scenario::start(3);
+    s.wait(seconds(6));
+    s.add_voter(3);
+    s.slow_disk(3, seconds(1) / 2);
+    s.restart(3);
+    s.until("m3 has a leader", |s| s.replica(3).is_some_and(|it| it.raft().leader().is_some()));
+    assert!(s.replica(3).is_some_and(|it| !it.is_published()));
+    s.retire(&[1, 2]);
+    s.put(0, "key", "value");
+    assert_eq!(s.replica(0).map(|it| it.membership().members.len()), Some(2));
+}
+
 #[test]
 pub(crate) fn a_namesake_does_not_replace_a_stopped_member() {
     let mut s = Scenario::start(3);
