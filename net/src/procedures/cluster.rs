@@ -16,8 +16,9 @@ use crate::proto::{
 
 /// How long a membership change is repeated while the cluster cannot accept it.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// How long a membership change waits for running voters to count as started.
-const START_TIME: Duration = Duration::from_secs(5);
+/// How long a membership change waits for running voters to count as started. If a leader change loses a
+/// member's request to publish its name, it tries again after the request timeout, by default seven seconds.
+const START_TIME: Duration = Duration::from_secs(15);
 /// How long `Cluster::survey` waits for the cluster to have quorum.
 const SURVEY_TIME: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(200);
