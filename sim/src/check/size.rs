@@ -46,7 +46,9 @@ pub fn overgrown(
     let checkpoint = checkpoint.max(Index(disk.newest_checkpoint()));
     let uncovered = sizes(checkpoint).sum::<usize>() as u64;
     let due = knobs.checkpoint_log_bytes.max(status.state_bytes);
-    if uncovered > due {
+    // An unused cluster takes its first checkpoint after its key, and most core seeds propose none.
+    let awaits_key = replica.state().cluster_key().is_none() && replica.state().is_unused();
+    if uncovered > due && !(awaits_key && disk.checkpoints() == 0) {
         return format!("no checkpoint covers {uncovered} bytes, and one is due after {due}");
     }
     // After a restart, the log's base is the checkpoint, but the entries retained before it are still on
