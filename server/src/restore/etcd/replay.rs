@@ -177,7 +177,9 @@ fn name(request: &Message, field: usize) -> Result<String, &'static str> {
     String::from_utf8(request.text(field).into()).map_err(|_| "a user or role name is not UTF-8")
 }
 
+/// Go's decoder skips line breaks, so etcd has applied a hash that contains them.
 fn decode_hash(base64: &[u8]) -> Option<PasswordHash> {
+    let base64 = Vec::from_iter(base64.iter().copied().filter(|it| !b"\r\n".contains(it)));
     Some(PasswordHash(String::from_utf8_lossy(&STANDARD.decode(base64).ok()?).into_owned()))
 }
 
@@ -192,4 +194,16 @@ fn hash_password(password: &[u8], data: &Bytes) -> Result<PasswordHash, &'static
     let parts = bcrypt::hash_with_salt(password, BCRYPT_COST, salt)
         .map_err(|_| "a password cannot be hashed")?;
     Ok(PasswordHash(parts.format_for_version(bcrypt::Version::TwoA)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Skipping such a change would leave the old password valid.
+    #[test]
+    fn a_hash_may_be_wrapped_in_lines() {
+        assert_eq!(decode_hash(b"aGFz\r\naA==\n").map(|it| it.0), Some("hash".to_owned()));
+        assert!(decode_hash(b"aGFz aA==").is_none());
+    }
 }
