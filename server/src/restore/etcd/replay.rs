@@ -1,7 +1,7 @@
 //! Decodes the v3 requests of etcd's WAL, and replays them onto the state of its database.
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::{GeneralPurpose, PAD};
+use base64::{Engine, alphabet};
 use bytes::Bytes;
 use quorra_core::identity::MemberId;
 use quorra_core::store::alarm::{self, Alarm};
@@ -177,10 +177,13 @@ fn name(request: &Message, field: usize) -> Result<String, &'static str> {
     String::from_utf8(request.text(field).into()).map_err(|_| "a user or role name is not UTF-8")
 }
 
-/// Go's decoder skips line breaks, so etcd has applied a hash that contains them.
+/// Go's decoder skips line breaks and ignores the unused bits of the last character, so etcd has applied such
+/// a hash.
 fn decode_hash(base64: &[u8]) -> Option<PasswordHash> {
+    const DECODER: GeneralPurpose =
+        GeneralPurpose::new(&alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true));
     let base64 = Vec::from_iter(base64.iter().copied().filter(|it| !b"\r\n".contains(it)));
-    Some(PasswordHash(String::from_utf8_lossy(&STANDARD.decode(base64).ok()?).into_owned()))
+    Some(PasswordHash(String::from_utf8_lossy(&DECODER.decode(base64).ok()?).into_owned()))
 }
 
 /// etcd 3.4 logs passwords in plain text and hashes them when it applies the entry. The salt comes from
@@ -205,5 +208,11 @@ mod tests {
     fn a_hash_may_be_wrapped_in_lines() {
         assert_eq!(decode_hash(b"aGFz\r\naA==\n").map(|it| it.0), Some("hash".to_owned()));
         assert!(decode_hash(b"aGFz aA==").is_none());
+    }
+
+    #[test]
+    fn the_unused_bits_of_a_hash_are_ignored() {
+        assert_eq!(decode_hash(b"aGFzaB==").map(|it| it.0), Some("hash".to_owned()));
+        assert!(decode_hash(b"aGFzaA").is_none());
     }
 }
