@@ -52,6 +52,7 @@ impl Error {
             StartError::DataDir(DataDirError::Locked(path)) => Self::Locked(path),
             StartError::DataDir(error) => Self::DataDir(Arc::new(error)),
             StartError::Proxy => Self::Config(error.to_string()),
+            StartError::FormerPeers(conflict) => Self::of_start(conflict.to_string().into()),
             StartError::Other(reason) => Self::Start(crate::util::redaction::urls(&reason)),
         }
     }

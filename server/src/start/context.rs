@@ -29,6 +29,8 @@ pub(crate) enum StartError {
          asks for one. Run the quorra binary instead"
     )]
     Proxy,
+    #[error(transparent)]
+    FormerPeers(#[from] super::former_peers::Conflict),
     #[error("{0}")]
     Other(String),
 }

@@ -1,6 +1,13 @@
 //! Brings a data directory into the current layout before a member starts on it.
 
-use crate::restore::etcd;
+use std::time::Instant;
+
+use super::StartError;
+use super::former_peers::FormerPeers;
+use crate::flags::Config;
+use crate::reactor::Listening;
+use crate::reactor::network::MemberTls;
+use crate::restore::etcd::{self, Takeover};
 use crate::storage::data_dir::{Contents, DataDir, install};
 
 /// Whether [`convert`] is going to make a change that cannot be undone.
@@ -9,11 +16,23 @@ pub(crate) fn is_needed(directory: &DataDir) -> bool {
 }
 
 /// Takes etcd's data over, migrates that of version 0.1.0, or completes an interrupted attempt at
-/// either. `alone` is `--force-new-cluster`.
-pub(crate) fn convert(directory: &mut DataDir, alone: bool) -> Result<(), String> {
+/// either.
+pub(super) fn convert(
+    directory: &mut DataDir,
+    config: &Config,
+    tls: &MemberTls,
+    listeners: &mut [Listening],
+) -> Result<(), StartError> {
     match directory.contents() {
         Contents::Empty | Contents::Member => {}
-        Contents::Etcd => etcd::take_over_locked(directory, alone)?,
+        Contents::Etcd => {
+            let began = Instant::now();
+            let takeover = Takeover::read(directory, config.force_new_cluster)?;
+            let peers = FormerPeers::new(&takeover, config, tls, began.elapsed())?;
+            peers.unless_running(listeners, || {
+                takeover.install(directory).map_err(StartError::from)
+            })?;
+        }
         Contents::Flat => {
             install::discard(directory.target())?;
             let _keeps_etcd_out = etcd::check_unchanged(directory)?;
@@ -28,7 +47,7 @@ pub(crate) fn convert(directory: &mut DataDir, alone: bool) -> Result<(), String
         Contents::Unfinished => finish(directory, "completed the interrupted conversion of")?,
     }
     directory.tidy()?;
-    etcd::clear_stray_db(directory)
+    Ok(etcd::clear_stray_db(directory)?)
 }
 
 fn finish(directory: &mut DataDir, what: &str) -> Result<(), String> {

@@ -5,6 +5,7 @@
 mod context;
 mod conversion;
 mod dev;
+mod former_peers;
 mod notices;
 mod operations;
 mod options;
@@ -166,7 +167,7 @@ fn run(
     if discovers && config.histories.join.is_none() || conversion::is_needed(&data_dir) {
         starter.listen()?;
     }
-    conversion::convert(&mut data_dir, config.force_new_cluster)?;
+    conversion::convert(&mut data_dir, config, &tls, starter.listeners())?;
     let audit = config.audit.as_ref().map(AuditWriter::start).transpose()?;
     let (mut started, data_dir, listeners) = match starter.run(data_dir) {
         Ok(member) => member,

@@ -90,6 +90,11 @@ impl<'a> Starter<'a> {
         }
     }
 
+    /// The listeners that are open so far.
+    pub(super) fn listeners(&mut self) -> &mut [Listening] {
+        &mut self.listeners
+    }
+
     /// Opens all listeners. Peer ports come first, because a conflict there best reveals a member started
     /// twice.
     pub(super) fn listen(&mut self) -> Result<(), String> {

@@ -16,7 +16,7 @@ use quorra_core::store::bolt::Bolt;
 use quorra_core::store::import::{
     Message, Metadata, Release, Replay, import, import_v2, read_metadata,
 };
-use quorra_core::store::membership::Membership;
+use quorra_core::store::membership::{Member, Membership};
 
 use super::entry::{Payload, RequestId};
 use super::log::Log;
@@ -30,6 +30,8 @@ use crate::storage::bolt_file::Snapshot;
 pub(super) struct Imported {
     /// The member, and the cluster that it continues in.
     pub(super) bootstrap: Bootstrap,
+    /// The other members, if it continues alone.
+    pub(super) left_behind: Vec<Member>,
     /// Its Raft term, which its clients have seen.
     pub(super) term: Term,
     /// The v2 and v3 stores.
@@ -70,10 +72,11 @@ pub(super) fn read(snap: &Path, wal: &Path, alone: bool) -> Result<Imported, Str
         let text = format!("member {} was removed from its cluster. {RESTORE_ADVICE}", log.member);
         return Err(at(&path, text));
     }
+    let mut left_behind = Vec::new();
     if alone {
-        let others = Vec::from_iter(members.current.keys().copied().filter(|id| *id != log.member));
-        for other in others {
-            members.remove(other);
+        left_behind.extend(members.current.values().filter(|it| it.id != log.member).cloned());
+        for other in &left_behind {
+            members.remove(other.id);
             v2.spend_indices(REMOVAL_V2_INDICES);
         }
         members.current.values_mut().for_each(|member| member.is_learner = false);
@@ -81,7 +84,7 @@ pub(super) fn read(snap: &Path, wal: &Path, alone: bool) -> Result<Imported, Str
         let text = format!(
             "it belongs to one of {count} members, and a cluster cannot be migrated one member at \
              a time. Restore one snapshot on all members. Or stop all etcd members, and start \
-             this one with --force-new-cluster as a one-member cluster"
+             only the last leader with --force-new-cluster as a one-member cluster"
         );
         return Err(at(&path, text));
     }
@@ -108,7 +111,8 @@ pub(super) fn read(snap: &Path, wal: &Path, alone: bool) -> Result<Imported, Str
     if is_from_etcd {
         state.close_unused_v2();
     }
-    Ok(Imported { bootstrap, term: Term(log.term), state, orphans, last_request: log.last_request })
+    let (term, last_request) = (Term(log.term), log.last_request);
+    Ok(Imported { bootstrap, left_behind, term, state, orphans, last_request })
 }
 
 /// The membership and the v2 store, which etcd recovers together.

@@ -32,7 +32,7 @@ pub(crate) use restore::load;
 pub use restore::{Restore, Restored, restore, restore_with_wal_dir};
 pub use salvage::salvage;
 pub use takeover::take_over;
-pub(crate) use takeover::{clear_stray_db, take_over_locked};
+pub(crate) use takeover::{Takeover, clear_stray_db};
 
 #[doc(hidden)]
 pub use crate::storage::bolt_file::{FileError, Snapshot};

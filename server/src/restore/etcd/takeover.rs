@@ -1,11 +1,14 @@
 //! Turns the data directory of a stopped etcd member into a Quorra data directory.
 
-use std::fs::File;
+use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 
 use quorra_core::replica::Bootstrap;
 use quorra_core::store::bolt::Bolt;
 use quorra_core::store::import::survey;
+use quorra_core::store::membership::Member;
+use rustix::fs::{FlockOperation, fcntl_lock};
+use rustix::io::Errno;
 
 use super::installation::install_state;
 use super::member::{self, Imported};
@@ -22,28 +25,51 @@ const EMPTY_DB_BYTES_MAX: u64 = 32 << 10;
 pub fn take_over(root: &Path, alone: bool) -> Result<(), String> {
     let mut directory = DataDir::lock(root, None)?;
     match directory.contents() {
-        Contents::Etcd => take_over_locked(&mut directory, alone),
+        Contents::Etcd => Takeover::read(&directory, alone)?.install(&mut directory),
         _ => Ok(()),
     }
 }
 
-/// Like `take_over`, for a locked directory with [`Contents::Etcd`].
-pub(crate) fn take_over_locked(directory: &mut DataDir, alone: bool) -> Result<(), String> {
-    let paths = directory.target().clone();
-    let wal = etcd_wal(&paths)?;
-    let _keeps_etcd_out = lock_db(&paths)?;
-    install::discard(&paths)?;
-    let Imported { bootstrap, term, state, orphans, .. } =
-        member::read(&paths.snap(), &wal, alone)?;
-    let (revision, v2_index) = (state.revision(), state.v2().index());
-    let archive = install_state(directory, &bootstrap, Bootstrap::continuing(term), state)?
-        .unwrap_or_default();
-    log::info!(
-        revision, v2_index, orphans;
-        "took over etcd's data. etcd's files were moved unchanged to {}, and can be deleted",
-        archive.display()
-    );
-    Ok(())
+/// The data of a directory with [`Contents::Etcd`], read but not yet converted. etcd cannot start on the
+/// directory while this exists. If it is dropped, etcd's files stay as they are.
+pub(crate) struct Takeover {
+    imported: Imported,
+    _keeps_etcd_out: Option<File>,
+}
+
+impl Takeover {
+    /// `alone` is `--force-new-cluster`.
+    pub(crate) fn read(directory: &DataDir, alone: bool) -> Result<Self, String> {
+        let paths = directory.target();
+        let wal = etcd_wal(paths)?;
+        let lock = lock_db(paths)?;
+        check_wal_is_closed(&wal)?;
+        install::discard(paths)?;
+        Ok(Self { imported: member::read(&paths.snap(), &wal, alone)?, _keeps_etcd_out: lock })
+    }
+
+    /// The member, and the cluster that it continues in.
+    pub(crate) fn bootstrap(&self) -> &Bootstrap {
+        &self.imported.bootstrap
+    }
+
+    /// The members that `--force-new-cluster` removes.
+    pub(crate) fn left_behind(&self) -> &[Member] {
+        &self.imported.left_behind
+    }
+
+    pub(crate) fn install(self, directory: &mut DataDir) -> Result<(), String> {
+        let Imported { bootstrap, term, state, orphans, .. } = self.imported;
+        let (revision, v2_index) = (state.revision(), state.v2().index());
+        let archive = install_state(directory, &bootstrap, Bootstrap::continuing(term), state)?
+            .unwrap_or_default();
+        log::info!(
+            revision, v2_index, orphans;
+            "took over etcd's data. etcd's files were moved unchanged to {}, and can be deleted",
+            archive.display()
+        );
+        Ok(())
+    }
 }
 
 /// Where etcd's WAL is, if its `db` is there too.
@@ -79,10 +105,32 @@ pub(super) fn lock_db(paths: &Paths) -> Result<Option<File>, String> {
     let path = paths.snap().join("db");
     let Ok(file) = File::open(&path) else { return Ok(None) };
     match file.try_lock_shared() {
-        Err(std::fs::TryLockError::WouldBlock) => {
+        Err(TryLockError::WouldBlock) => {
             Err(format!("{}: a running etcd is using it. Stop that etcd first", path.display()))
         }
         _ => Ok(Some(file)),
+    }
+}
+
+/// Refuses a WAL that a running etcd has locked. The lock on `db` does not show that etcd if the data directory
+/// is a copy, and shares the original's WAL through `--wal-dir` or a symbolic link.
+fn check_wal_is_closed(wal: &Path) -> Result<(), String> {
+    // etcd locks its newest segments: with `fcntl` on Linux, and with `flock` elsewhere.
+    let is_locked = |file: File| {
+        let record_lock = fcntl_lock(&file, FlockOperation::NonBlockingLockShared);
+        matches!(record_lock, Err(Errno::AGAIN | Errno::ACCESS))
+            || matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock))
+    };
+    let entries = std::fs::read_dir(wal).map_err(|error| format!("{}: {error}", wal.display()))?;
+    let mut paths = entries.flatten().map(|entry| entry.path());
+    let is_segment = |path: &Path| path.extension().is_some_and(|it| it == "wal") && path.is_file();
+    match paths.find(|path| is_segment(path) && File::open(path).is_ok_and(is_locked)) {
+        Some(path) => Err(format!(
+            "{}: a running etcd is using it. Stop that etcd first. To take over a copy, copy the WAL \
+             directory too",
+            path.display()
+        )),
+        None => Ok(()),
     }
 }
 
