@@ -51,6 +51,7 @@ mod shared_settings;
 mod skipped;
 mod snapshots;
 mod start_up;
+mod takeover;
 mod tls;
 mod traces;
 mod v3_auth;

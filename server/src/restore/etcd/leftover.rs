@@ -14,7 +14,7 @@ use quorra_core::replica::Replica;
 use quorra_core::store::v3::Store;
 use quorra_core::wal::Identity;
 
-use super::member;
+use super::member::{self, Mode};
 use super::takeover::{etcd_wal, lock_db};
 use crate::restore::inspection::{self, Inspected};
 use crate::storage::data_dir::{DataDir, Paths, choice};
@@ -28,7 +28,9 @@ pub(crate) fn check_unchanged(directory: &DataDir) -> Result<Option<File>, Strin
     let paths = Paths::new(directory.root(), None);
     let lock = lock_db(&paths)?;
     let Ok(wal) = etcd_wal(&paths) else { return Ok(lock) };
-    let Ok(etcd) = member::read(&paths.snap(), &wal, true) else { return Ok(lock) };
+    let Ok(etcd) = member::read(&paths.snap(), &wal, Mode::ForcedAtCommitIndex) else {
+        return Ok(lock);
+    };
     let (ids, revision) = (etcd.bootstrap, etcd.state.revision());
     drop(etcd.state);
     // Changes of v2 keys, users or leases do not raise the revision, so also compare process start times.

@@ -42,11 +42,20 @@ pub(super) struct Imported {
     pub(super) last_request: Option<RequestId>,
 }
 
+/// How the member continues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mode {
+    /// With the members that it has. Several are accepted only if all were just restored from one snapshot.
+    Unforced,
+    /// Alone (`--force-new-cluster`), with all entries of its WAL. The commit index on disk lags behind the
+    /// acknowledged writes, so the entries above it may have been committed.
+    Forced,
+    /// Alone, and without the entries above the commit index. etcd's flag and Quorra before 0.5.0 drop them.
+    ForcedAtCommitIndex,
+}
+
 /// Reads etcd's `snap` and `wal` directories, and changes nothing in them.
-///
-/// A member of a multi-member cluster is accepted only if it continues `alone` (`--force-new-cluster`), or if
-/// all members were just restored from one snapshot.
-pub(super) fn read(snap: &Path, wal: &Path, alone: bool) -> Result<Imported, String> {
+pub(super) fn read(snap: &Path, wal: &Path, mode: Mode) -> Result<Imported, String> {
     let path = snap.join("db");
     let locked = Snapshot::open(&path).map_err(|error| at(&path, error))?;
     match locked.handle().try_lock_shared() {
@@ -65,7 +74,8 @@ pub(super) fn read(snap: &Path, wal: &Path, alone: bool) -> Result<Imported, Str
     let known = read_metadata(&bolt).map_err(|error| at(&path, error))?;
     let release = log.cluster_version().or(known.cluster_version).unwrap_or_default();
 
-    let Recovered { mut members, mut v2, end } = recover_cluster(snap, wal, &log, &known, release)?;
+    let Recovered { mut members, mut v2, end } =
+        recover_cluster(snap, wal, &log, &known, release, mode)?;
     let count = members.current.len() as u64;
     let is_restored = (log.term, log.commit_index, known.applied_index) == (1, count, count);
     if !members.current.contains_key(&log.member) {
@@ -73,7 +83,7 @@ pub(super) fn read(snap: &Path, wal: &Path, alone: bool) -> Result<Imported, Str
         return Err(at(&path, text));
     }
     let mut left_behind = Vec::new();
-    if alone {
+    if mode != Mode::Unforced {
         left_behind.extend(members.current.values().filter(|it| it.id != log.member).cloned());
         for other in &left_behind {
             members.remove(other.id);
@@ -129,6 +139,7 @@ fn recover_cluster(
     log: &Log,
     database: &Metadata,
     release: Release,
+    mode: Mode,
 ) -> Result<Recovered, String> {
     // Since 3.6, etcd has no v2 API and the database's member list is authoritative, so no `.snap` file is
     // needed. The exception is a cluster that never had a leader: an older tool may just have restored it.
@@ -169,6 +180,16 @@ fn recover_cluster(
     // The entries of the only voter are committed once they are written.
     if recovered.members.is_only_voter(log.member) {
         replay_to(&mut recovered, log.last_index())?;
+    } else if mode == Mode::Forced {
+        // An uncommitted removal of this member must not make its data unusable.
+        let keeps_member = |(_, payload): &(u64, &Payload)| match payload {
+            Payload::Membership(change) => !Members::is_removal_of(change, log.member),
+            _ => true,
+        };
+        let tail = log.entries(recovered.end, log.last_index()).into_iter().flatten();
+        if let Some((last, _)) = tail.take_while(keeps_member).last() {
+            replay_to(&mut recovered, last)?;
+        }
     }
     for cause in &damaged {
         log::warn!(cause; "skipped a damaged etcd snapshot and replayed the WAL instead");

@@ -104,6 +104,12 @@ impl Members {
         self.current.values().filter(|it| !it.is_learner).map(|it| it.id).eq([member])
     }
 
+    /// Whether a `raftpb.ConfChange` removes `member`.
+    pub(super) fn is_removal_of(change: &Bytes, member: MemberId) -> bool {
+        Message::read(change.clone())
+            .is_ok_and(|change| (change.number(2), change.number(3)) == (kind::REMOVE, member.0))
+    }
+
     /// Applies a `raftpb.ConfChange`, and returns how many v2 indices etcd spends on it. etcd validates a
     /// change only when it applies it, so the WAL also holds changes that were rejected.
     ///

@@ -11,7 +11,7 @@ use rustix::fs::{FlockOperation, fcntl_lock};
 use rustix::io::Errno;
 
 use super::installation::install_state;
-use super::member::{self, Imported};
+use super::member::{self, Imported, Mode};
 use crate::storage::bolt_file::Snapshot;
 use crate::storage::data_dir::{Contents, DataDir, Paths, has_etcd_segments, install, shell_word};
 
@@ -45,7 +45,8 @@ impl Takeover {
         let lock = lock_db(paths)?;
         check_wal_is_closed(&wal)?;
         install::discard(paths)?;
-        Ok(Self { imported: member::read(&paths.snap(), &wal, alone)?, _keeps_etcd_out: lock })
+        let mode = if alone { Mode::Forced } else { Mode::Unforced };
+        Ok(Self { imported: member::read(&paths.snap(), &wal, mode)?, _keeps_etcd_out: lock })
     }
 
     /// The member, and the cluster that it continues in.

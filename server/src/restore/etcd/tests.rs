@@ -10,7 +10,7 @@ use quorra_core::store::v2::{self, Heard, Watch, WatchId};
 use quorra_core::store::v3::LeaseId;
 use serde_json::{Value, json};
 
-use super::member::{self, Imported};
+use super::member::{self, Imported, Mode};
 use crate::util::scratch::Scratch;
 
 /// Types of `raftpb.ConfChange`.
@@ -166,17 +166,17 @@ impl Directory {
         self.write(name, &file);
     }
 
-    fn read(&self, alone: bool) -> Result<Imported, String> {
+    fn read(&self, mode: Mode) -> Result<Imported, String> {
         self.write("0.wal", &self.wal);
-        member::read(&self.scratch.0, &self.scratch.0, alone)
+        member::read(&self.scratch.0, &self.scratch.0, mode)
     }
 
     fn imported(&self) -> Imported {
-        self.read(false).expect("the directory is valid")
+        self.read(Mode::Unforced).expect("the directory is valid")
     }
 
     fn refusal(&self) -> String {
-        self.read(false).err().expect("the directory is refused")
+        self.read(Mode::Unforced).err().expect("the directory is refused")
     }
 }
 
@@ -222,8 +222,8 @@ fn member_changes_spend_the_v2_indices_that_etcd_spends() {
         step(&mut directory);
         directory.commit();
         expected += indices;
-        let has_other = directory.read(false).is_err();
-        let imported = directory.read(true).expect("a member can always continue alone");
+        let has_other = directory.read(Mode::Unforced).is_err();
+        let imported = directory.read(Mode::Forced).expect("a member can always continue alone");
         assert_eq!(imported.state.v2().index(), expected + 2 * u64::from(has_other), "{what}");
     }
     let membership = directory.imported().state.membership().clone();
@@ -253,18 +253,34 @@ fn entries_above_the_commit_index_count_only_for_the_only_voter() {
     directory.add_learner(2, "http://2");
     directory.commit();
     directory.grant_lease(7);
-    assert_eq!(leases(&directory.read(true).expect("it is valid")), [7]);
+    assert_eq!(leases(&directory.read(Mode::ForcedAtCommitIndex).expect("it is valid")), [7]);
     directory.change(ADD, 2, &json!({"id": 2, "isPromote": true}));
     directory.commit();
     directory.grant_lease(8);
     directory.v2_put("/1/key", "applied", &[]);
     directory.grant_lease(9);
-    assert_eq!(leases(&directory.read(true).expect("it is valid")), [7]);
+    assert_eq!(leases(&directory.read(Mode::ForcedAtCommitIndex).expect("it is valid")), [7]);
     // What the database has applied was committed, whatever commit index is on disk.
     directory.database("db", directory.last_index - 1, &[7, 8]);
-    let mut imported = directory.read(true).expect("it is valid");
+    let mut imported = directory.read(Mode::ForcedAtCommitIndex).expect("it is valid");
     assert_eq!(leases(&imported), [7, 8]);
     assert_eq!(v2_value(&mut imported, "/key"), "applied");
+}
+
+#[test]
+fn a_forced_takeover_keeps_the_entries_above_the_commit_index() {
+    let mut directory = Directory::new("etcd-forced-tail");
+    directory.change(ADD, 2, &json!({"id": 2, "peerURLs": ["http://2"]}));
+    directory.commit();
+    directory.grant_lease(7);
+    directory.v2_put("/1/key", "acknowledged", &[]);
+    let mut imported = directory.read(Mode::Forced).expect("it is valid");
+    assert_eq!(leases(&imported), [7]);
+    assert_eq!(v2_value(&mut imported, "/key"), "acknowledged");
+
+    directory.change(REMOVE, 1, &json!({}));
+    let imported = directory.read(Mode::Forced).expect("the removal may never be committed");
+    assert_eq!(leases(&imported), [7]);
 }
 
 #[test]

@@ -1,0 +1,129 @@
+//! A takeover of etcd's data directory while etcd or another takeover still runs.
+
+use std::path::Path;
+use std::process::Command;
+
+use crate::api::Api;
+use crate::cluster::{Cluster, Member, free_urls, wait_for};
+use crate::data_directory::{ETCD, has_etcd};
+
+fn force(member: &mut Member) {
+    member.start_with(&["--force-new-cluster".to_owned()]);
+}
+
+fn put(member: &Member, value: &str) {
+    wait_for("a write", || Api::V3.put(member, "k/1", value).ok());
+}
+
+fn value(member: &Member) -> Option<String> {
+    member.wait_until_healthy();
+    Api::V3.local_pairs(member, "k/").expect("it serves").into_values().next()
+}
+
+fn copy(from: &Path, to: &Path) {
+    assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
+}
+
+/// Three running members of etcd. Each has written the key and knows the complete member list.
+fn etcd_cluster(test: &str) -> Cluster {
+    let mut cluster = Cluster::new(test, 3);
+    cluster.members.iter_mut().for_each(|member| member.start_as(ETCD));
+    // The second round follows every member's publication.
+    for _ in 0..2 {
+        cluster.members.iter().for_each(|member| put(member, "by etcd"));
+    }
+    cluster
+}
+
+fn assert_refused(member: &mut Member, reason: &str) {
+    assert_eq!(member.wait_for_end().code(), Some(1));
+    assert!(member.log().contains(reason), "{reason:?} is not in the log");
+    assert!(member.data_dir.join("member/snap/db").exists());
+}
+
+#[test]
+fn a_copy_that_shares_the_wal_of_a_running_etcd_is_refused() {
+    if !has_etcd() {
+        return;
+    }
+    let mut cluster = Cluster::new("takeover-shared-wal", 1);
+    let (wal, urls) = (cluster.path().join("journal"), free_urls(2));
+    let flag = format!("--wal-dir={}", wal.display());
+    let mut second = Member::new(cluster.path(), "copy", &urls[0], &urls[1]).with(&[&flag]);
+    let etcd = &mut cluster.members[0];
+    etcd.add_flags(&[flag]);
+    etcd.start_as(ETCD);
+    put(etcd, "by etcd");
+    copy(&etcd.data_dir, &second.data_dir);
+    second.start();
+    assert_refused(&mut second, ".wal: a running etcd is using it");
+
+    let own_wal = wal.with_extension("copy");
+    copy(&wal, &own_wal);
+    second.start_with(&[format!("--wal-dir={}", own_wal.display())]);
+    assert_eq!(value(&second).as_deref(), Some("by etcd"));
+    etcd.kill();
+    etcd.start_as(ETCD);
+    put(etcd, "after a restart");
+}
+
+#[test]
+fn a_forced_takeover_is_refused_beside_a_quorum_of_etcd_except_on_a_copy() {
+    if !has_etcd() {
+        return;
+    }
+    let mut cluster = etcd_cluster("takeover-quorum");
+    let urls = free_urls(2);
+    let mut rehearsal = Member::new(cluster.path(), "rehearsal", &urls[0], &urls[1]);
+    let [first, second, third] = &mut cluster.members[..] else { unreachable!() };
+    first.kill();
+    put(second, "later");
+    force(first);
+    assert_refused(first, "the cluster still runs at");
+
+    copy(&first.data_dir, &rehearsal.data_dir);
+    force(&mut rehearsal);
+    assert_eq!(value(&rehearsal).as_deref(), Some("by etcd"));
+    first.start_as(ETCD);
+    put(first, "in etcd again");
+
+    // One survivor of three has no quorum. The kill keeps etcd from storing its last commit index.
+    first.kill();
+    third.kill();
+    force(first);
+    assert_eq!(value(first).as_deref(), Some("in etcd again"));
+}
+
+#[test]
+fn only_the_first_of_several_forced_takeovers_serves() {
+    if !has_etcd() {
+        return;
+    }
+    let mut cluster = etcd_cluster("takeover-in-turn");
+    cluster.members.iter_mut().for_each(Member::kill);
+    let (first, others) = cluster.members.split_first_mut().unwrap();
+    force(first);
+    put(first, "by Quorra");
+    for member in others {
+        force(member);
+        assert_refused(member, &format!("{} already serves this cluster", first.peer));
+    }
+    assert_eq!(value(first).as_deref(), Some("by Quorra"));
+}
+
+#[test]
+fn at_most_one_of_simultaneous_forced_takeovers_serves() {
+    if !has_etcd() {
+        return;
+    }
+    let mut cluster = etcd_cluster("takeover-at-once");
+    cluster.members.iter_mut().for_each(Member::kill);
+    cluster.members.iter_mut().for_each(force);
+    let serves = |member: &&Member| {
+        wait_for("the takeover or its refusal", || match member.log() {
+            log if log.contains("took over etcd's data") => Some(true),
+            log => log.contains("etcd's data was not taken over").then_some(false),
+        })
+    };
+    assert!(cluster.members.iter().filter(serves).count() <= 1);
+}
