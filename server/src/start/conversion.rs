@@ -28,7 +28,7 @@ pub(super) fn convert(
         Contents::Etcd => {
             let began = Instant::now();
             let takeover = Takeover::read(directory, config.force_new_cluster)?;
-            let peers = FormerPeers::new(&takeover, config, tls, began.elapsed())?;
+            let peers = FormerPeers::new(&takeover, directory, config, tls, began.elapsed())?;
             peers.unless_running(listeners, || {
                 takeover.install(directory).map_err(StartError::from)
             })?;

@@ -5,6 +5,7 @@
 //! here, because the converted data no longer lists those members.
 
 use std::io;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use quorra_core::identity::ClusterId;
@@ -17,6 +18,7 @@ use crate::flags::Config;
 use crate::reactor::network::MemberTls;
 use crate::reactor::{EarlyProbes, Listening};
 use crate::restore::etcd::Takeover;
+use crate::storage::data_dir::{DataDir, shell_word, write_synced};
 use crate::system::entropy::Entropy;
 use crate::transport::client::Request;
 use crate::transport::urls;
@@ -24,41 +26,41 @@ use crate::transport::urls;
 /// A header in the response to `GET /members`, with the value `CLUSTER/NONCE`. Its sender is in a forced
 /// takeover of that cluster. The nonce lets a process recognize its own response.
 const TAKEOVER: &str = "X-Quorra-Takeover";
+/// A file in `member/`, which records that another member was forced too. Without it, a service manager would
+/// repeat the refused start until that member happens to be down.
+const CONTESTED: &str = "takeover-contested";
 const TIMEOUT_MIN: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Why a forced takeover is refused. Each variant has the peer URLs of the members concerned.
+/// Why a forced takeover is refused.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Conflict {
     #[error(
-        "etcd's data was not taken over, because {0} already serves this cluster without this \
-         member. To join it, move this data directory away, run \"quorractl member add\", and start \
-         without --force-new-cluster. To continue with this data instead, stop that member first"
+        "etcd's data was not taken over, because most of the other voters still run, at {0}. Stop all \
+         members, and start only the last leader with --force-new-cluster"
     )]
-    Successor(String),
+    Running(String),
     #[error(
-        "etcd's data was not taken over, because the cluster still runs at {0}. Stop all members, \
-         and start only the last leader with --force-new-cluster"
+        "etcd's data was not taken over, because {reason}. Only one member may be forced, and the last \
+         leader has the newest data. If that is this member, keep all others stopped, delete {marker}, \
+         and start again. Otherwise move this data directory away, run \"quorractl member add\", and \
+         start with the settings that it prints"
     )]
-    Quorum(String),
-    #[error(
-        "etcd's data was not taken over, because {0} is starting with --force-new-cluster too. Stop \
-         both, and force only the last leader"
-    )]
-    Rival(String),
+    Contested { reason: String, marker: String },
 }
 
 /// What runs at a member's peer URL. If the member has several, the greatest result counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Found {
-    Nothing,
+    /// No response, for this reason.
+    Nothing(String),
     /// Something that does not serve this cluster's data.
     Other,
     /// A member of this cluster that still lists this one.
     Peer,
     /// Another forced takeover of this cluster.
     Rival,
-    /// A member of this cluster that has removed this one.
+    /// A Quorra member that has taken over this cluster's data, and does not list this member.
     Successor,
     ThisProcess,
 }
@@ -70,6 +72,7 @@ pub(super) struct FormerPeers<'a> {
     cluster: ClusterId,
     own: Member,
     others: Vec<Member>,
+    marker: PathBuf,
     nonce: u64,
     timeout: Duration,
 }
@@ -79,6 +82,7 @@ impl<'a> FormerPeers<'a> {
     /// large as this member's, so requests wait longer by `read_time`, the time that it took to read.
     pub(super) fn new(
         takeover: &Takeover,
+        directory: &DataDir,
         config: &'a Config,
         tls: &'a MemberTls,
         read_time: Duration,
@@ -91,6 +95,7 @@ impl<'a> FormerPeers<'a> {
             cluster: bootstrap.cluster,
             own: own.expect("a removed member's data is refused").clone(),
             others: takeover.left_behind().to_vec(),
+            marker: directory.target().member.join(CONTESTED),
             nonce: Entropy::open()?.seed()?,
             timeout: TIMEOUT_MIN + read_time,
         })
@@ -117,19 +122,46 @@ impl<'a> FormerPeers<'a> {
             self.check()?;
             // A peer may have been between two stages of its start, in which it gives no member list.
             std::thread::sleep(PAUSE);
-            self.check()?;
+            for (member, found) in self.check()? {
+                if let Found::Nothing(reason) = found {
+                    log::warn!(
+                        reason;
+                        "--force-new-cluster removes the member at {}, which does not respond. If it \
+                         is running, stop it",
+                        member.peer_urls.join(", ")
+                    );
+                }
+            }
             install()
         })?
     }
 
-    fn check(&self) -> Result<(), Conflict> {
+    /// Returns what runs at the other members' addresses, if that permits the takeover.
+    fn check(&self) -> Result<Vec<(&Member, Found)>, Conflict> {
         let (own, others) = self.ask();
         // A copy of the data at another address may always be forced, because its former peers never reach
         // it. Not every network lets a host reach its own public address.
         let advertised = urls::strings(&self.config.advertise_peer_urls);
-        let is_at_own_address = own == Found::ThisProcess
-            || own == Found::Nothing && self.own.peer_urls.iter().any(|it| advertised.contains(it));
-        if is_at_own_address { judge(&others) } else { Ok(()) }
+        let is_at_own_address = match own {
+            Found::Nothing(_) => self.own.peer_urls.iter().any(|it| advertised.contains(it)),
+            found => found == Found::ThisProcess,
+        };
+        if !is_at_own_address {
+            return Ok(Vec::new());
+        }
+        let contested = |reason| Conflict::Contested { reason, marker: shell_word(&self.marker) };
+        if let Some(urls) = urls_of(&others, &[Found::Successor, Found::Rival]) {
+            if let Err(error) = write_synced(&self.marker, "") {
+                log::warn!("cannot write {}: {error}", self.marker.display());
+            }
+            Err(contested(format!("--force-new-cluster was also used at {urls}")))
+        } else if self.marker.exists() {
+            Err(contested("an earlier start found that another member was forced too".into()))
+        } else if let Some(urls) = running_majority(&others) {
+            Err(Conflict::Running(urls))
+        } else {
+            Ok(others)
+        }
     }
 
     /// What runs at this member's own peer URLs, and at those of each other member.
@@ -141,13 +173,16 @@ impl<'a> FormerPeers<'a> {
         let results = ask_peers(&urls, &request, source, tls, self.timeout);
         let mut results = results.iter().map(|it| self.classify(it));
         let mut best = |member: &Member| {
-            results.by_ref().take(member.peer_urls.len()).max().unwrap_or(Found::Nothing)
+            results.by_ref().take(member.peer_urls.len()).max().unwrap_or(Found::Other)
         };
         (best(&self.own), self.others.iter().map(|member| (member, best(member))).collect())
     }
 
     fn classify(&self, result: &Result<HttpAnswer, String>) -> Found {
-        let Ok(answer) = result else { return Found::Nothing };
+        let answer = match result {
+            Ok(answer) => answer,
+            Err(reason) => return Found::Nothing(reason.clone()),
+        };
         let header = answer.headers.iter().find(|(name, _)| name.eq_ignore_ascii_case(TAKEOVER));
         match (header.and_then(|(_, value)| value.split_once('/')), Answer::read(result)) {
             (Some((_, nonce)), _) if nonce == self.nonce.to_string() => Found::ThisProcess,
@@ -155,12 +190,12 @@ impl<'a> FormerPeers<'a> {
             (_, Answer::Member(running))
                 if running.cluster == self.cluster && !running.is_withdrawn =>
             {
+                // Empty members that were bootstrapped with the old flags have this cluster's ID too. But they
+                // did not begin with data, and this member has never published its client URLs to them.
                 match running.members.iter().find(|it| it.id == self.own.id) {
-                    None => Found::Successor,
-                    // Empty members that were bootstrapped with the old flags have the same IDs, but this
-                    // member has never published its client URLs to them.
-                    Some(listed) if listed.client_urls.is_empty() => Found::Other,
-                    Some(_) => Found::Peer,
+                    None if running.was_restored => Found::Successor,
+                    Some(own) if running.was_restored || !own.client_urls.is_empty() => Found::Peer,
+                    _ => Found::Other,
                 }
             }
             _ => Found::Other,
@@ -168,20 +203,19 @@ impl<'a> FormerPeers<'a> {
     }
 }
 
-fn judge(others: &[(&Member, Found)]) -> Result<(), Conflict> {
-    let addresses = |wanted: Found| {
-        let members = others.iter().filter(|(_, found)| *found == wanted);
-        let urls = Vec::from_iter(members.flat_map(|(member, _)| member.peer_urls.clone()));
-        (!urls.is_empty()).then(|| urls.join(", "))
-    };
+/// The peer URLs at which one of `wanted` was found, if there are any.
+fn urls_of(others: &[(&Member, Found)], wanted: &[Found]) -> Option<String> {
+    let members = others.iter().filter(|(_, found)| wanted.contains(found));
+    let urls = Vec::from_iter(members.flat_map(|(member, _)| member.peer_urls.clone()));
+    (!urls.is_empty()).then(|| urls.join(", "))
+}
+
+/// The URLs of the running peers, if they include most of the other voters. Together with this member, they
+/// are a quorum.
+fn running_majority(others: &[(&Member, Found)]) -> Option<String> {
     let voters = others.iter().filter(|(member, _)| !member.is_learner);
     let running = voters.clone().filter(|(_, found)| *found == Found::Peer);
-    let has_quorum = 2 * running.count() > voters.count();
-    let conflict = addresses(Found::Successor)
-        .map(Conflict::Successor)
-        .or_else(|| addresses(Found::Peer).filter(|_| has_quorum).map(Conflict::Quorum))
-        .or_else(|| addresses(Found::Rival).map(Conflict::Rival));
-    conflict.map_or(Ok(()), Err)
+    urls_of(others, &[Found::Peer]).filter(|_| 2 * running.count() > voters.count())
 }
 
 #[cfg(test)]
@@ -196,19 +230,13 @@ mod tests {
     }
 
     #[test]
-    fn only_a_quorum_a_successor_or_a_rival_refuses_a_takeover() {
+    fn only_voters_that_serve_the_data_count_toward_the_majority() {
+        use Found::{Other, Peer};
         let (b, c, learner) = (member("b", false), member("c", false), member("learner", true));
-        let verdict = |x, y, z| judge(&[(&b, x), (&c, y), (&learner, z)]).err();
-        let (nothing, peer) = (Found::Nothing, Found::Peer);
-        assert_eq!(verdict(nothing, nothing, nothing), None);
-        assert_eq!(verdict(Found::Other, Found::Other, Found::Other), None);
-        assert_eq!(verdict(peer, nothing, peer), None);
-        assert_eq!(verdict(peer, peer, nothing), Some(Conflict::Quorum("b, c".into())));
-        assert_eq!(verdict(nothing, Found::Rival, nothing), Some(Conflict::Rival("c".into())));
-        assert_eq!(
-            verdict(Found::Rival, nothing, Found::Successor),
-            Some(Conflict::Successor("learner".into()))
-        );
-        assert_eq!(judge(&[(&learner, peer)]), Ok(()));
+        let running = |x, y, z| running_majority(&[(&b, x), (&c, y), (&learner, z)]);
+        assert_eq!(running(Peer, Peer, Other).as_deref(), Some("b, c"));
+        assert_eq!(running(Peer, Other, Peer), None);
+        assert_eq!(running(Peer, Found::Nothing("refused".into()), Peer), None);
+        assert_eq!(running_majority(&[(&learner, Peer)]), None);
     }
 }

@@ -21,7 +21,7 @@ fn value(member: &Member) -> Option<String> {
 }
 
 fn copy(from: &Path, to: &Path) {
-    assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
+    assert!(Command::new("cp").arg("-a").args([from, to]).status().is_ok_and(|it| it.success()));
 }
 
 /// Three running members of etcd. Each has written the key and knows the complete member list.
@@ -79,7 +79,7 @@ fn a_forced_takeover_is_refused_beside_a_quorum_of_etcd_except_on_a_copy() {
     first.kill();
     put(second, "later");
     force(first);
-    assert_refused(first, "the cluster still runs at");
+    assert_refused(first, "most of the other voters still run");
 
     copy(&first.data_dir, &rehearsal.data_dir);
     force(&mut rehearsal);
@@ -101,14 +101,42 @@ fn only_the_first_of_several_forced_takeovers_serves() {
     }
     let mut cluster = etcd_cluster("takeover-in-turn");
     cluster.members.iter_mut().for_each(Member::kill);
-    let (first, others) = cluster.members.split_first_mut().unwrap();
+    let (first, others) = cluster.members.split_first_mut().expect("there are three");
     force(first);
     put(first, "by Quorra");
-    for member in others {
+    for member in &mut *others {
         force(member);
-        assert_refused(member, &format!("{} already serves this cluster", first.peer));
+        assert_refused(member, &format!("was also used at {}", first.peer));
     }
     assert_eq!(value(first).as_deref(), Some("by Quorra"));
+
+    // A service manager repeats the start, also while the first member is down.
+    first.kill();
+    let second = &mut others[0];
+    force(second);
+    assert_refused(second, "an earlier start found that another member was forced too");
+    std::fs::remove_file(second.data_dir.join("member/takeover-contested")).expect("it is there");
+    force(second);
+    assert_eq!(value(second).as_deref(), Some("by etcd"));
+}
+
+#[test]
+fn empty_members_with_the_old_flags_do_not_prevent_a_forced_takeover() {
+    if !has_etcd() {
+        return;
+    }
+    let mut cluster = etcd_cluster("takeover-empty-peers");
+    cluster.members.iter_mut().for_each(Member::kill);
+    let (first, others) = cluster.members.split_first_mut().expect("there are three");
+    for member in &mut *others {
+        std::fs::remove_dir_all(&member.data_dir).expect("it is there");
+        member.start();
+    }
+    others.iter().for_each(Member::wait_until_healthy);
+    force(first);
+    first.wait_for_line(&["took over etcd's data"]);
+    others.iter_mut().for_each(Member::kill);
+    assert_eq!(value(first).as_deref(), Some("by etcd"));
 }
 
 #[test]

@@ -4,6 +4,7 @@
 //! restart. The database and the newest `.snap` file are each the state at some index, and the WAL is
 //! replayed onto both. So it makes no difference whether etcd was stopped or killed.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::fs::TryLockError;
 use std::path::Path;
@@ -32,6 +33,8 @@ pub(super) struct Imported {
     pub(super) bootstrap: Bootstrap,
     /// The other members, if it continues alone.
     pub(super) left_behind: Vec<Member>,
+    /// How many entries above the commit index were replayed because it is forced.
+    pub(super) uncommitted: u64,
     /// Its Raft term, which its clients have seen.
     pub(super) term: Term,
     /// The v2 and v3 stores.
@@ -74,20 +77,27 @@ pub(super) fn read(snap: &Path, wal: &Path, mode: Mode) -> Result<Imported, Stri
     let known = read_metadata(&bolt).map_err(|error| at(&path, error))?;
     let release = log.cluster_version().or(known.cluster_version).unwrap_or_default();
 
-    let Recovered { mut members, mut v2, end } =
-        recover_cluster(snap, wal, &log, &known, release, mode)?;
+    let mut recovered = recover_cluster(snap, wal, &log, &known, release)?;
+    let (committed, mut left_behind) = (recovered.end, BTreeMap::new());
+    if mode == Mode::Forced {
+        // A member whose removal is not known to be committed may still be running.
+        left_behind = recovered.members.current.clone();
+        recovered.replay_tail(&log, &known, release).map_err(|error| at(wal, error))?;
+    }
+    let Recovered { mut members, mut v2, end } = recovered;
     let count = members.current.len() as u64;
     let is_restored = (log.term, log.commit_index, known.applied_index) == (1, count, count);
     if !members.current.contains_key(&log.member) {
         let text = format!("member {} was removed from its cluster. {RESTORE_ADVICE}", log.member);
         return Err(at(&path, text));
     }
-    let mut left_behind = Vec::new();
     if mode != Mode::Unforced {
-        left_behind.extend(members.current.values().filter(|it| it.id != log.member).cloned());
-        for other in &left_behind {
-            members.remove(other.id);
-            v2.spend_indices(REMOVAL_V2_INDICES);
+        left_behind.extend(members.current.clone());
+        left_behind.remove(&log.member);
+        for other in left_behind.keys() {
+            if members.remove(*other) {
+                v2.spend_indices(REMOVAL_V2_INDICES);
+            }
         }
         members.current.values_mut().for_each(|member| member.is_learner = false);
     } else if count > 1 && !is_restored {
@@ -113,23 +123,34 @@ pub(super) fn read(snap: &Path, wal: &Path, mode: Mode) -> Result<Imported, Stri
     let mut v3 = Replay::new(&bolt, &mut state, release).map_err(|error| at(&path, error))?;
     let entries = log.entries(known.applied_index, end);
     for (index, payload) in entries.map_err(|gap| at(wal, format!("{gap}. {RESTORE_ADVICE}")))? {
-        if let Payload::V3(request) = payload {
-            let applied = replay::apply(&mut v3, request, release);
-            applied.map_err(|error| at(wal, format!("entry {index} {error}")))?;
+        if let Payload::V3(request) = payload
+            && let Err(error) = replay::apply(&mut v3, request, release)
+        {
+            if index <= committed {
+                return Err(at(wal, format!("entry {index} {error}")));
+            }
+            // Without a quorum, etcd could never apply this entry either.
+            log::warn!(
+                "the v3 requests in etcd's WAL entries {index} to {end} are dropped, as by etcd's \
+                 --force-new-cluster. They are not known to be committed, and the first cannot be \
+                 replayed"
+            );
+            break;
         }
     }
     if is_from_etcd {
         state.close_unused_v2();
     }
     let (term, last_request) = (Term(log.term), log.last_request);
-    Ok(Imported { bootstrap, left_behind, term, state, orphans, last_request })
+    let (left_behind, uncommitted) = (left_behind.into_values().collect(), end - committed);
+    Ok(Imported { bootstrap, left_behind, uncommitted, term, state, orphans, last_request })
 }
 
 /// The membership and the v2 store, which etcd recovers together.
 struct Recovered {
     members: Members,
     v2: v2::Replay,
-    /// The last entry that counts as committed.
+    /// The last entry that was replayed.
     end: u64,
 }
 
@@ -139,7 +160,6 @@ fn recover_cluster(
     log: &Log,
     database: &Metadata,
     release: Release,
-    mode: Mode,
 ) -> Result<Recovered, String> {
     // Since 3.6, etcd has no v2 API and the database's member list is authoritative, so no `.snap` file is
     // needed. The exception is a cluster that never had a leader: an older tool may just have restored it.
@@ -180,16 +200,6 @@ fn recover_cluster(
     // The entries of the only voter are committed once they are written.
     if recovered.members.is_only_voter(log.member) {
         replay_to(&mut recovered, log.last_index())?;
-    } else if mode == Mode::Forced {
-        // An uncommitted removal of this member must not make its data unusable.
-        let keeps_member = |(_, payload): &(u64, &Payload)| match payload {
-            Payload::Membership(change) => !Members::is_removal_of(change, log.member),
-            _ => true,
-        };
-        let tail = log.entries(recovered.end, log.last_index()).into_iter().flatten();
-        if let Some((last, _)) = tail.take_while(keeps_member).last() {
-            replay_to(&mut recovered, last)?;
-        }
     }
     for cause in &damaged {
         log::warn!(cause; "skipped a damaged etcd snapshot and replayed the WAL instead");
@@ -198,6 +208,27 @@ fn recover_cluster(
 }
 
 impl Recovered {
+    /// Continues with the entries that are not known to be committed. It stops before a removal of this
+    /// member, which would make its data unusable.
+    fn replay_tail(
+        &mut self,
+        log: &Log,
+        database: &Metadata,
+        release: Release,
+    ) -> Result<(), String> {
+        let known_members = Members::of_database(database)?;
+        for (index, payload) in log.entries(self.end, log.last_index()).into_iter().flatten() {
+            if matches!(payload, Payload::Membership(it) if Members::is_removal_of(it, log.member))
+            {
+                break;
+            }
+            let applied = self.apply(payload, release, &known_members);
+            applied.map_err(|error| format!("entry {index}: {error}"))?;
+            self.end = index;
+        }
+        Ok(())
+    }
+
     fn apply(
         &mut self,
         payload: &Payload,

@@ -60,12 +60,12 @@ impl Takeover {
     }
 
     pub(crate) fn install(self, directory: &mut DataDir) -> Result<(), String> {
-        let Imported { bootstrap, term, state, orphans, .. } = self.imported;
+        let Imported { bootstrap, term, state, orphans, uncommitted, .. } = self.imported;
         let (revision, v2_index) = (state.revision(), state.v2().index());
         let archive = install_state(directory, &bootstrap, Bootstrap::continuing(term), state)?
             .unwrap_or_default();
         log::info!(
-            revision, v2_index, orphans;
+            revision, v2_index, orphans, uncommitted_entries = uncommitted;
             "took over etcd's data. etcd's files were moved unchanged to {}, and can be deleted",
             archive.display()
         );

@@ -278,9 +278,13 @@ fn a_forced_takeover_keeps_the_entries_above_the_commit_index() {
     assert_eq!(leases(&imported), [7]);
     assert_eq!(v2_value(&mut imported, "/key"), "acknowledged");
 
+    directory.change(REMOVE, 2, &json!({}));
+    directory.v3(9999, &[]);
+    directory.grant_lease(8);
     directory.change(REMOVE, 1, &json!({}));
-    let imported = directory.read(Mode::Forced).expect("the removal may never be committed");
-    assert_eq!(leases(&imported), [7]);
+    let imported = directory.read(Mode::Forced).expect("uncommitted entries prevent no takeover");
+    assert_eq!(leases(&imported), [7], "the replay stops at the unknown request");
+    assert_eq!(Vec::from_iter(imported.left_behind.iter().map(|it| it.id)), [MemberId(2)]);
 }
 
 #[test]

@@ -15,6 +15,7 @@
 //!     history        the verdicts between the member's history and others
 //!     removed        the cluster has removed this member
 //!     etcd/          etcd's files after a takeover, unchanged
+//!     takeover-contested                          another member was forced too, so no forced takeover
 //!   yielded/         a data directory with the member that --join-history has replaced
 //!   fixtures/        self-signed certificates
 //!   proxy/           the state of a v2 proxy, which has no member/
