@@ -17,7 +17,7 @@ pub(crate) fn has_etcd() -> bool {
     is_installed() && crate::skipped::has_tool(ETCD, Path::new(ETCD).exists())
 }
 
-fn put(member: &Member, value: &str) {
+pub(crate) fn put(member: &Member, value: &str) {
     wait_for("a write", || Api::V3.put(member, "k/1", value).ok());
 }
 

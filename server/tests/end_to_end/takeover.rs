@@ -5,14 +5,10 @@ use std::process::Command;
 
 use crate::api::Api;
 use crate::cluster::{Cluster, Member, free_urls, wait_for};
-use crate::data_directory::{ETCD, has_etcd};
+use crate::data_directory::{ETCD, has_etcd, put};
 
 fn force(member: &mut Member) {
     member.start_with(&["--force-new-cluster".to_owned()]);
-}
-
-fn put(member: &Member, value: &str) {
-    wait_for("a write", || Api::V3.put(member, "k/1", value).ok());
 }
 
 fn value(member: &Member) -> Option<String> {
@@ -32,6 +28,12 @@ fn etcd_cluster(test: &str) -> Cluster {
     for _ in 0..2 {
         cluster.members.iter().for_each(|member| put(member, "by etcd"));
     }
+    cluster
+}
+
+fn killed_etcd_cluster(test: &str) -> Cluster {
+    let mut cluster = etcd_cluster(test);
+    cluster.members.iter_mut().for_each(Member::kill);
     cluster
 }
 
@@ -99,8 +101,7 @@ fn only_the_first_of_several_forced_takeovers_serves() {
     if !has_etcd() {
         return;
     }
-    let mut cluster = etcd_cluster("takeover-in-turn");
-    cluster.members.iter_mut().for_each(Member::kill);
+    let mut cluster = killed_etcd_cluster("takeover-in-turn");
     let (first, others) = cluster.members.split_first_mut().expect("there are three");
     force(first);
     put(first, "by Quorra");
@@ -125,8 +126,7 @@ fn empty_members_with_the_old_flags_do_not_prevent_a_forced_takeover() {
     if !has_etcd() {
         return;
     }
-    let mut cluster = etcd_cluster("takeover-empty-peers");
-    cluster.members.iter_mut().for_each(Member::kill);
+    let mut cluster = killed_etcd_cluster("takeover-empty-peers");
     let (first, others) = cluster.members.split_first_mut().expect("there are three");
     for member in &mut *others {
         std::fs::remove_dir_all(&member.data_dir).expect("it is there");
@@ -144,8 +144,7 @@ fn at_most_one_of_simultaneous_forced_takeovers_serves() {
     if !has_etcd() {
         return;
     }
-    let mut cluster = etcd_cluster("takeover-at-once");
-    cluster.members.iter_mut().for_each(Member::kill);
+    let mut cluster = killed_etcd_cluster("takeover-at-once");
     cluster.members.iter_mut().for_each(force);
     let serves = |member: &&Member| {
         wait_for("the takeover or its refusal", || match member.log() {
