@@ -43,8 +43,8 @@ pub(crate) enum Conflict {
     #[error(
         "etcd's data was not taken over, because {reason}. Only one member may be forced, and the last \
          leader has the newest data. If that is this member, keep all others stopped, delete {marker}, \
-         and start again. Otherwise move this data directory away, run \"quorractl member add\", and \
-         start with the settings that it prints"
+         and start again. Otherwise move this data directory and any --wal-dir away, run \"quorractl \
+         member add\", and start with the settings that it prints"
     )]
     Contested { reason: String, marker: String },
 }

@@ -92,8 +92,17 @@ pub(super) fn read(snap: &Path, wal: &Path, mode: Mode) -> Result<Imported, Stri
         return Err(at(&path, text));
     }
     if mode != Mode::Unforced {
-        left_behind.extend(members.current.clone());
-        left_behind.remove(&log.member);
+        // A change of peer URLs may never have been committed. This member keeps its committed URLs, as with
+        // etcd's flag, and the others may run at either.
+        if let Some(own) = left_behind.remove(&log.member) {
+            members.current.insert(log.member, own);
+        }
+        for other in members.current.values().filter(|it| it.id != log.member) {
+            let urls = &mut left_behind.entry(other.id).or_insert_with(|| other.clone()).peer_urls;
+            urls.extend(other.peer_urls.iter().cloned());
+            urls.sort();
+            urls.dedup();
+        }
         for other in left_behind.keys() {
             if members.remove(*other) {
                 v2.spend_indices(REMOVAL_V2_INDICES);

@@ -288,6 +288,18 @@ fn a_forced_takeover_keeps_the_entries_above_the_commit_index() {
 }
 
 #[test]
+fn a_forced_takeover_does_not_rely_on_uncommitted_peer_urls() {
+    let mut directory = Directory::new("etcd-forced-urls");
+    directory.change(ADD, 2, &json!({"id": 2, "peerURLs": ["http://2"]}));
+    directory.commit();
+    directory.change(UPDATE, 1, &json!({"id": 1, "peerURLs": ["http://3"]}));
+    directory.change(UPDATE, 2, &json!({"id": 2, "peerURLs": ["http://4"]}));
+    let imported = directory.read(Mode::Forced).expect("it is valid");
+    assert_eq!(imported.bootstrap.members[0].peer_urls, ["http://1"]);
+    assert_eq!(imported.left_behind[0].peer_urls, ["http://2", "http://4"]);
+}
+
+#[test]
 fn the_v3_requests_of_a_killed_etcd_are_replayed() {
     let mut directory = Directory::new("etcd-killed");
     directory.database("db", 1, &[7]);
