@@ -149,21 +149,23 @@ impl Checkpoints {
             log_bytes: load.log,
             entries: applied.index.0.saturating_sub(base.0),
         };
-        // Until the cluster key is applied, a restarted member recognizes its peers only by how its log begins:
-        // with a restored checkpoint, or with none. A later checkpoint would hide that, here and on the
-        // followers that receive it. So even a requested one waits for the key.
-        let is_new = base == Index(0) && state.is_unused();
-        let keeps_beginning = (is_new || Bootstrap::is_initial_state(self.base()))
-            && state.cluster_key().is_none()
-            && restart.entries < KEYLESS_ENTRIES_MAX;
         let is_useful = frees || restart.is_excessive(state.bytes(), self.log_bytes_min);
         // A checkpoint tells empty peers that the cluster has started, and they would then not bootstrap. So
         // take none before the first leader, however much the WAL has grown.
         let has_started = applied.term > Bootstrap::FOUNDED_BEHIND.term;
-        let due = (self.is_wanted || is_useful && has_started) && !keeps_beginning;
+        let due = self.is_wanted || is_useful && has_started;
         let begins = due && now >= self.not_before && self.taking.is_none();
         // Never take a checkpoint at index 1, which recovery would mistake for a restored state.
         if !begins || applied.index <= base || Bootstrap::is_initial_state(applied) {
+            return;
+        }
+        // Until the cluster key is applied, a restarted member recognizes its peers only by how its log begins:
+        // with a restored checkpoint, or with none. A later checkpoint would hide that, here and on the
+        // followers that receive it. So even a requested one waits for the key.
+        if state.cluster_key().is_none()
+            && restart.entries < KEYLESS_ENTRIES_MAX
+            && (Bootstrap::is_initial_state(self.base()) || base == Index(0) && state.is_unused())
+        {
             return;
         }
         let begun = match load.is_short {
