@@ -194,3 +194,27 @@ fn a_restored_leader_that_cannot_read_its_snapshot_hands_over() {
     s.fail_reads(leader);
     (0..5).for_each(|at| s.expect(at, "key", "saved"));
 }
+
+/// The restored members take turns as the leader, each for too short a time to report a stall of its own.
+#[test]
+fn doctor_reports_a_stall_that_outlasts_each_leader() {
+    let mut s = Scenario::start(5);
+    let snapshot = saved(&mut s);
+    (0..2).for_each(|at| s.restore(at, &snapshot));
+    for at in 2..5 {
+        s.wipe(at);
+        s.set(at, Flag::Existing);
+        (0..2).for_each(|restored| s.set_round_trip(restored, at, seconds(1) / 5));
+    }
+    (0..5).for_each(|at| s.restart(at));
+    s.leader();
+    (0..2).for_each(|at| s.fail_reads(at));
+    let is_stalled =
+        |s: &mut Scenario| s.doctor(0).findings.iter().any(|it| it.id == "commit-stalled");
+    s.until("doctor reports the stall", is_stalled);
+
+    (0..2).for_each(|at| s.heal_disk(at));
+    (0..5).for_each(|at| s.expect(at, "key", "saved"));
+    s.wait(seconds(2));
+    assert!(!is_stalled(&mut s));
+}

@@ -7,6 +7,7 @@
 //! Nothing here affects safety or who may vote. A peer of an earlier version sends no condition: it
 //! counts as reachable while it is connected, and is never chosen.
 
+mod commit_stall;
 mod condition;
 mod impairment;
 mod obstacles;

@@ -3,6 +3,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
+use super::commit_stall::CommitStall;
 use super::condition::Condition;
 use crate::identity::MemberId;
 use crate::raft::Configuration;
@@ -46,6 +47,7 @@ pub(super) struct Obstacles {
     records: BTreeMap<Obstacle, Record>,
     /// For how much longer each link counts as blocked.
     blocked_links: BTreeMap<(MemberId, MemberId), Duration>,
+    commit_stall: CommitStall,
 }
 
 impl Obstacles {
@@ -60,9 +62,18 @@ impl Obstacles {
         let running: BTreeSet<_> =
             links.map(|link| link.peer).filter(|id| configuration.contains(*id)).collect();
         let is_led = members.values().any(|it| it.leader.is_some());
+        let commit_wait_max = COMMIT_WAIT_MIN.max(timeout * 3);
         let mut seen = BTreeSet::new();
+        // A stall that has outlasted earlier leaders is reported at once, because this one may soon hand over too.
+        if let Some((leader, waited)) = self.commit_stall.review(members, timeout / 2)
+            && waited >= commit_wait_max + timeout / 2 * REVIEWS
+        {
+            let new = Record { since: now, reviews: REVIEWS, missed: 0 };
+            self.records.entry(Obstacle::NoCommits(leader)).or_insert(new);
+            seen.insert(Obstacle::NoCommits(leader));
+        }
         for (&id, condition) in members {
-            let is_overdue = condition.commit_wait >= COMMIT_WAIT_MIN.max(timeout * 3);
+            let is_overdue = condition.commit_wait >= commit_wait_max;
             seen.extend(is_overdue.then_some(Obstacle::NoCommits(id)));
             seen.extend(condition.is_stalled.then_some(Obstacle::Stalled(id)));
             if running.contains(&id) {
