@@ -8,17 +8,18 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorra_core::identity::ClusterId;
+use quorra_core::identity::{ClusterId, MemberId};
 use quorra_core::store::membership::Member;
 use quorra_net::host::Listener;
-use quorra_net::procedures::{Answer, HttpAnswer};
+use quorra_net::procedures::{Answer, HttpAnswer, Running};
+use serde_json::Value;
 
 use crate::bootstrap::replacement::ask_peers;
 use crate::flags::Config;
 use crate::reactor::network::MemberTls;
 use crate::reactor::{EarlyProbes, Listening};
 use crate::restore::etcd::Takeover;
-use crate::storage::data_dir::{DataDir, shell_word, write_synced};
+use crate::storage::data_dir::{DataDir, shell_word, write};
 use crate::system::entropy::Entropy;
 use crate::transport::client::Request;
 use crate::transport::urls;
@@ -26,9 +27,11 @@ use crate::transport::urls;
 /// A header in the response to `GET /members`, with the value `CLUSTER/NONCE`. Its sender is in a forced
 /// takeover of that cluster. The nonce lets a process recognize its own response.
 const TAKEOVER: &str = "X-Quorra-Takeover";
-/// A file in `member/`, which records that another member was forced too. Without it, a service manager would
-/// repeat the refused start until that member happens to be down.
+/// A file in `member/`, which records that the cluster has continued without this member. Without it, a service
+/// manager would repeat the refused start until the other side happens to be down.
 const CONTESTED: &str = "takeover-contested";
+/// The revision of a v3 store before its first write.
+const EMPTY_REVISION: i64 = 1;
 const TIMEOUT_MIN: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -58,6 +61,8 @@ enum Found {
     Other,
     /// A member of this cluster that still lists this one.
     Peer,
+    /// An etcd of this cluster that does not list this member, but these voters.
+    Detached(Vec<MemberId>),
     /// Another forced takeover of this cluster.
     Rival,
     /// A Quorra member that has taken over this cluster's data, and does not list this member.
@@ -71,6 +76,7 @@ pub(super) struct FormerPeers<'a> {
     tls: &'a MemberTls,
     cluster: ClusterId,
     own: Member,
+    has_v3_writes: bool,
     others: Vec<Member>,
     marker: PathBuf,
     nonce: u64,
@@ -94,6 +100,7 @@ impl<'a> FormerPeers<'a> {
             tls,
             cluster: bootstrap.cluster,
             own: own.expect("a removed member's data is refused").clone(),
+            has_v3_writes: takeover.revision() > EMPTY_REVISION,
             others: takeover.left_behind().to_vec(),
             marker: directory.target().member.join(CONTESTED),
             nonce: Entropy::open()?.seed()?,
@@ -150,13 +157,15 @@ impl<'a> FormerPeers<'a> {
             return Ok(Vec::new());
         }
         let contested = |reason| Conflict::Contested { reason, marker: shell_word(&self.marker) };
-        if let Some(urls) = urls_of(&others, &[Found::Successor, Found::Rival]) {
-            if let Err(error) = write_synced(&self.marker, "") {
-                log::warn!("cannot write {}: {error}", self.marker.display());
+        if let Some(reason) = other_writer(&others) {
+            if let Err(error) = write(&self.marker, "") {
+                log::warn!("cannot record the refusal: {error}");
             }
-            Err(contested(format!("--force-new-cluster was also used at {urls}")))
+            Err(contested(reason))
         } else if self.marker.exists() {
-            Err(contested("an earlier start found that another member was forced too".into()))
+            let reason = "an earlier start found that another member was forced too, or served \
+                          without this one";
+            Err(contested(reason.into()))
         } else if let Some(urls) = running_majority(&others) {
             Err(Conflict::Running(urls))
         } else {
@@ -169,16 +178,19 @@ impl<'a> FormerPeers<'a> {
         let members = [&self.own].into_iter().chain(&self.others);
         let urls = Vec::from_iter(members.flat_map(|it| it.peer_urls.iter().cloned()));
         let request = Request { method: "GET", path: "/members", content_type: "", body: b"" };
-        let (source, tls) = (self.config.local_address, self.tls.dialing.as_ref());
-        let results = ask_peers(&urls, &request, source, tls, self.timeout);
-        let mut results = results.iter().map(|it| self.classify(it));
+        let results = self.send(&urls, &request);
+        let mut results = urls.iter().zip(&results).map(|(url, it)| self.classify(url, it));
         let mut best = |member: &Member| {
             results.by_ref().take(member.peer_urls.len()).max().unwrap_or(Found::Other)
         };
         (best(&self.own), self.others.iter().map(|member| (member, best(member))).collect())
     }
 
-    fn classify(&self, result: &Result<HttpAnswer, String>) -> Found {
+    fn send(&self, urls: &[String], request: &Request<'_>) -> Vec<Result<HttpAnswer, String>> {
+        ask_peers(urls, request, self.config.local_address, self.tls.dialing.as_ref(), self.timeout)
+    }
+
+    fn classify(&self, url: &str, result: &Result<HttpAnswer, String>) -> Found {
         let answer = match result {
             Ok(answer) => answer,
             Err(reason) => return Found::Nothing(reason.clone()),
@@ -190,24 +202,67 @@ impl<'a> FormerPeers<'a> {
             (_, Answer::Member(running))
                 if running.cluster == self.cluster && !running.is_withdrawn =>
             {
-                // Empty members that were bootstrapped with the old flags have this cluster's ID too. But they
-                // did not begin with data, and this member has never published its client URLs to them.
-                match running.members.iter().find(|it| it.id == self.own.id) {
-                    None if running.was_restored => Found::Successor,
-                    Some(own) if running.was_restored || !own.client_urls.is_empty() => Found::Peer,
-                    _ => Found::Other,
-                }
+                self.classify_member(url, &running)
             }
             _ => Found::Other,
         }
     }
+
+    /// Empty members that were bootstrapped with the old flags have this cluster's ID too, and do not count.
+    /// This member has never published its client URLs to them. Quorra also reports whether it began with
+    /// data. etcd does not, so it counts unless it is still empty.
+    fn classify_member(&self, url: &str, running: &Running) -> Found {
+        let own = running.members.iter().find(|it| it.id == self.own.id);
+        let is_etcd = running.applied.is_none();
+        let has_data = own.is_some_and(|it| !it.client_urls.is_empty())
+            || running.was_restored
+            || is_etcd && !(self.has_v3_writes && self.revision_at(url) == Some(EMPTY_REVISION));
+        match own {
+            _ if !has_data => Found::Other,
+            Some(_) => Found::Peer,
+            None if is_etcd => {
+                let voters = running.members.iter().filter(|it| !it.is_learner);
+                Found::Detached(voters.map(|it| it.id).collect())
+            }
+            None => Found::Successor,
+        }
+    }
+
+    /// The revision of the etcd at this peer URL, from the request that etcd's corruption check sends. It asks
+    /// for the newest hash, because any other revision can fail, and etcd 3.4 then panics in its handler.
+    fn revision_at(&self, url: &str) -> Option<i64> {
+        let (path, body) = ("/members/hashkv", br#"{"revision":0}"#);
+        let request = Request { method: "GET", path, content_type: "application/json", body };
+        let answer = self.send(&[url.to_owned()], &request).pop()?.ok()?;
+        serde_json::from_slice::<Value>(&answer.body).ok()?["header"]["revision"].as_i64()
+    }
 }
 
-/// The peer URLs at which one of `wanted` was found, if there are any.
-fn urls_of(others: &[(&Member, Found)], wanted: &[Found]) -> Option<String> {
-    let members = others.iter().filter(|(_, found)| wanted.contains(found));
+/// The peer URLs at which something that is wanted was found, if there are any.
+fn urls_of(others: &[(&Member, Found)], is_wanted: impl Fn(&Found) -> bool) -> Option<String> {
+    let members = others.iter().filter(|(_, found)| is_wanted(found));
     let urls = Vec::from_iter(members.flat_map(|(member, _)| member.peer_urls.clone()));
     (!urls.is_empty()).then(|| urls.join(", "))
+}
+
+/// Describes the peers that accept writes without this member, or are about to.
+fn other_writer(others: &[(&Member, Found)]) -> Option<String> {
+    if let Some(urls) = urls_of(others, |it| matches!(it, Found::Successor | Found::Rival)) {
+        return Some(format!("--force-new-cluster was also used at {urls}"));
+    }
+    // An etcd may only have missed the addition of this member. It then lacks a quorum if too many of the
+    // voters that it lists are gone.
+    let is_gone = |id: &&MemberId| {
+        others
+            .iter()
+            .any(|(it, found)| it.id == **id && matches!(found, Found::Nothing(_) | Found::Other))
+    };
+    let has_quorum = |found: &Found| match found {
+        Found::Detached(voters) => 2 * voters.iter().filter(is_gone).count() < voters.len(),
+        _ => false,
+    };
+    let urls = urls_of(others, has_quorum)?;
+    Some(format!("the etcd at {urls} serves this cluster without this member"))
 }
 
 /// The URLs of the running peers, if they include most of the other voters. Together with this member, they
@@ -215,13 +270,11 @@ fn urls_of(others: &[(&Member, Found)], wanted: &[Found]) -> Option<String> {
 fn running_majority(others: &[(&Member, Found)]) -> Option<String> {
     let voters = others.iter().filter(|(member, _)| !member.is_learner);
     let running = voters.clone().filter(|(_, found)| *found == Found::Peer);
-    urls_of(others, &[Found::Peer]).filter(|_| 2 * running.count() > voters.count())
+    urls_of(others, |it| *it == Found::Peer).filter(|_| 2 * running.count() > voters.count())
 }
 
 #[cfg(test)]
 mod tests {
-    use quorra_core::identity::MemberId;
-
     use super::*;
 
     fn member(name: &str, is_learner: bool) -> Member {
@@ -238,5 +291,20 @@ mod tests {
         assert_eq!(running(Peer, Other, Peer), None);
         assert_eq!(running(Peer, Found::Nothing("refused".into()), Peer), None);
         assert_eq!(running_majority(&[(&learner, Peer)]), None);
+    }
+
+    #[test]
+    fn an_etcd_that_does_not_list_this_member_is_a_writer_only_with_a_quorum() {
+        let (b, c) = (member("b", false), Member { id: MemberId(2), ..member("c", false) });
+        let writes = |voters: &[u64], at_c| {
+            let at_b = Found::Detached(voters.iter().copied().map(MemberId).collect());
+            other_writer(&[(&b, at_b), (&c, at_c)]).is_some()
+        };
+        let down = || Found::Nothing("refused".into());
+        assert!(writes(&[1], down()));
+        assert!(writes(&[1, 3], down()), "a voter that was added later may be running");
+        assert!(writes(&[1, 2], Found::Peer));
+        assert!(!writes(&[1, 2], down()));
+        assert!(!writes(&[1, 2], Found::Other));
     }
 }

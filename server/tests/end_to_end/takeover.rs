@@ -37,6 +37,30 @@ fn killed_etcd_cluster(test: &str) -> Cluster {
     cluster
 }
 
+/// Stops all members, and restores one snapshot on each with the etcdctl that belongs to [`ETCD`].
+fn restore_all(cluster: &mut Cluster) {
+    let snapshot = cluster.path().join("snapshot.db");
+    let run = |verb: &str, flags: &[String]| {
+        let mut etcdctl = Command::new(Path::new(ETCD).with_file_name("etcdctl"));
+        etcdctl.env("ETCDCTL_API", "3").args(["snapshot", verb]).arg(&snapshot).args(flags);
+        let output = etcdctl.output().expect("it starts");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    };
+    run("save", &[format!("--endpoints={}", cluster.members[0].client)]);
+    let peers = Vec::from_iter(cluster.members.iter().map(|it| format!("{}={}", it.name, it.peer)));
+    for member in &mut cluster.members {
+        member.kill();
+        std::fs::remove_dir_all(&member.data_dir).expect("it is there");
+        let flags = [
+            format!("--name={}", member.name),
+            format!("--data-dir={}", member.data_dir.display()),
+            format!("--initial-cluster={}", peers.join(",")),
+            format!("--initial-advertise-peer-urls={}", member.peer),
+        ];
+        run("restore", &flags);
+    }
+}
+
 fn assert_refused(member: &mut Member, reason: &str) {
     assert_eq!(member.wait_for_end().code(), Some(1));
     assert!(member.log().contains(reason), "{reason:?} is not in the log");
@@ -119,6 +143,60 @@ fn only_the_first_of_several_forced_takeovers_serves() {
     std::fs::remove_file(second.data_dir.join("member/takeover-contested")).expect("it is there");
     force(second);
     assert_eq!(value(second).as_deref(), Some("by etcd"));
+}
+
+#[test]
+fn a_forced_takeover_is_refused_beside_a_forced_etcd() {
+    if !has_etcd() {
+        return;
+    }
+    let mut cluster = killed_etcd_cluster("takeover-forced-etcd");
+    let [first, second, _] = &mut cluster.members[..] else { unreachable!() };
+    first.add_flags(&["--force-new-cluster".to_owned()]);
+    first.start_as(ETCD);
+    put(first, "by the forced etcd");
+    force(second);
+    assert_refused(second, &format!("the etcd at {} serves this cluster without", first.peer));
+    put(first, "later");
+
+    first.kill();
+    force(second);
+    assert_refused(second, "an earlier start found");
+}
+
+#[test]
+fn a_forced_takeover_is_refused_beside_a_restored_quorum_of_etcd() {
+    if !has_etcd() {
+        return;
+    }
+    let mut cluster = etcd_cluster("takeover-restored-peers");
+    restore_all(&mut cluster);
+    let (first, others) = cluster.members.split_first_mut().expect("there are three");
+    others.iter_mut().for_each(|member| member.start_as(ETCD));
+    put(&others[0], "after the restore");
+    force(first);
+    assert_refused(first, "most of the other voters still run");
+    put(&others[0], "later");
+
+    others.iter_mut().for_each(Member::kill);
+    force(first);
+    assert_eq!(value(first).as_deref(), Some("by etcd"));
+}
+
+#[test]
+fn empty_members_of_etcd_do_not_prevent_a_forced_takeover() {
+    if !has_etcd() {
+        return;
+    }
+    let mut cluster = killed_etcd_cluster("takeover-empty-etcd");
+    let (first, others) = cluster.members.split_first_mut().expect("there are three");
+    for member in &mut *others {
+        std::fs::remove_dir_all(&member.data_dir).expect("it is there");
+        member.start_as(ETCD);
+    }
+    others.iter().for_each(Member::wait_until_healthy);
+    force(first);
+    assert_eq!(value(first).as_deref(), Some("by etcd"));
 }
 
 #[test]

@@ -54,6 +54,10 @@ impl Takeover {
         &self.imported.bootstrap
     }
 
+    pub(crate) fn revision(&self) -> i64 {
+        self.imported.state.revision()
+    }
+
     /// The members that `--force-new-cluster` removes.
     pub(crate) fn left_behind(&self) -> &[Member] {
         &self.imported.left_behind

@@ -20,7 +20,7 @@ pub(crate) fn make(path: &Path) -> Result<(), DataDirError> {
 }
 
 /// Creates or replaces a small file atomically.
-pub(super) fn write(path: &Path, text: &str) -> Result<(), DataDirError> {
+pub(crate) fn write(path: &Path, text: &str) -> Result<(), DataDirError> {
     let temporary = temporary(path);
     at(&temporary, write_synced(&temporary, text))?;
     sync_parent(&temporary)?;

@@ -52,7 +52,7 @@ use quorra_core::wal::Found;
 
 pub use self::contents::Contents;
 pub(crate) use self::contents::choice;
-pub(crate) use self::durable::{make, write_synced};
+pub(crate) use self::durable::{make, write, write_synced};
 use self::durable::{names, sync_directory};
 use self::error::at;
 pub use self::error::{DataDirError, shell_word};
