@@ -250,11 +250,13 @@ fn merge(Answers { told, silent, .. }: &Answers) -> Value {
         let mut about = list(&best["findings"]).iter().filter(|it| it["about"] == *name);
         about.any(|it| it["id"] == "member-down" || it["id"] == "learner-stuck")
     });
+    // `conclude` puts a critical finding into the first line.
+    let is_critical = findings.iter().any(|it| severity(it) == ERROR);
     best["findings"] = findings.into();
     if !silent.is_empty() && best["level"] == "good" {
         let (answering, all, said) =
             (told.len(), told.len() + silent.len(), text(&best["verdict"]));
-        if !are_learners {
+        if !are_learners && !is_critical {
             best["verdict"] = format!(
                 "Partly unreachable: this host reaches only {answering} of {all} members. \
                      They report: {said}"
@@ -313,6 +315,22 @@ mod tests {
         ];
         let merged = merge(&Answers { told, silent: Vec::new(), endpoints: Vec::new() });
         assert_eq!(merged["findings"], json!([failing]));
+    }
+
+    #[test]
+    fn a_critical_finding_comes_before_unreachable_members_in_the_verdict() {
+        let stall = json!({ "level": "bad", "about": "b", "what": "b leads, but cannot commit" });
+        let told = vec![
+            ("a".into(), json!({ "level": "good", "verdict": "Healthy: 3 of 3 are reachable." })),
+            ("b".into(), json!({ "level": "bad", "findings": [stall] })),
+        ];
+        let silent = vec![("c".into(), "refused".into())];
+        let merged = merge(&Answers { told, silent, endpoints: Vec::new() });
+        let findings = list(&merged["findings"]).to_vec();
+        assert_eq!(
+            conclude(merged, findings)["verdict"],
+            "Needs attention: b leads, but cannot commit. 3 of 3 are reachable."
+        );
     }
 
     #[test]
