@@ -6,6 +6,7 @@ use std::process::Command;
 use crate::api::Api;
 use crate::cluster::{Cluster, Member, free_urls, wait_for};
 use crate::data_directory::{ETCD, has_etcd, put};
+use crate::etcdctl::etcdctl;
 
 fn force(member: &mut Member) {
     member.start_with(&["--force-new-cluster".to_owned()]);
@@ -22,7 +23,8 @@ fn copy(from: &Path, to: &Path) {
 
 /// Three running members of etcd. Each has written the key and knows the complete member list.
 fn etcd_cluster(test: &str) -> Cluster {
-    let mut cluster = Cluster::new(test, 3);
+    // The strict check would refuse a change of members in the first seconds.
+    let mut cluster = Cluster::new(test, 3).with(&["--strict-reconfig-check=false"]);
     cluster.members.iter_mut().for_each(|member| member.start_as(ETCD));
     // The second round follows every member's publication.
     for _ in 0..2 {
@@ -156,7 +158,7 @@ fn a_forced_takeover_is_refused_beside_a_forced_etcd() {
     first.start_as(ETCD);
     put(first, "by the forced etcd");
     force(second);
-    assert_refused(second, &format!("the etcd at {} serves this cluster without", first.peer));
+    assert_refused(second, &format!("the etcd at {} continues this cluster without", first.peer));
     put(first, "later");
 
     first.kill();
@@ -181,6 +183,35 @@ fn a_forced_takeover_is_refused_beside_a_restored_quorum_of_etcd() {
     others.iter_mut().for_each(Member::kill);
     force(first);
     assert_eq!(value(first).as_deref(), Some("by etcd"));
+}
+
+#[test]
+fn a_forced_takeover_is_refused_beside_a_quorum_that_includes_a_newer_member() {
+    if !has_etcd() {
+        return;
+    }
+    let mut cluster = etcd_cluster("takeover-newer-member");
+    let urls = free_urls(2);
+    let mut added = Member::new(cluster.path(), "added", &urls[0], &urls[1]);
+    let [first, second, stale] = &mut cluster.members[..] else { unreachable!() };
+    stale.kill();
+    put(first, "without the third");
+    let change = |arguments: &[&str]| etcdctl("3", &first.client.address, arguments, "");
+    change(&["member", "add", "added", &format!("--peer-urls={}", added.peer)]);
+    let peers = [&*first, second, stale, &added].map(|it| format!("{}={}", it.name, it.peer));
+    let peers = format!("--initial-cluster={}", peers.join(","));
+    added.add_flags(&[peers, "--initial-cluster-state=existing".to_owned()]);
+    added.start_as(ETCD);
+    put(&added, "with the new member");
+    let list = change(&["member", "list"]);
+    let line = list.lines().find(|it| it.contains(&second.name)).expect("it is listed");
+    change(&["member", "remove", line.split(',').next().expect("the ID comes first")]);
+    second.kill();
+    put(first, "after the replacement");
+
+    force(stale);
+    assert_refused(stale, "most of the other voters still run");
+    put(first, "later");
 }
 
 #[test]
@@ -213,6 +244,7 @@ fn empty_members_with_the_old_flags_do_not_prevent_a_forced_takeover() {
     others.iter().for_each(Member::wait_until_healthy);
     force(first);
     first.wait_for_line(&["took over etcd's data"]);
+    first.wait_for_line(&[&others[0].peer.to_string(), "was bootstrapped again"]);
     others.iter_mut().for_each(Member::kill);
     assert_eq!(value(first).as_deref(), Some("by etcd"));
 }

@@ -1,8 +1,10 @@
 //! Turns the data directory of a stopped etcd member into a Quorra data directory.
 
+use std::collections::BTreeSet;
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 
+use quorra_core::identity::MemberId;
 use quorra_core::replica::Bootstrap;
 use quorra_core::store::bolt::Bolt;
 use quorra_core::store::import::survey;
@@ -61,6 +63,11 @@ impl Takeover {
     /// The members that `--force-new-cluster` removes.
     pub(crate) fn left_behind(&self) -> &[Member] {
         &self.imported.left_behind
+    }
+
+    /// The members that [`Self::left_behind`] returns, and all that were removed before.
+    pub(crate) fn removed(&self) -> &BTreeSet<MemberId> {
+        &self.imported.state.membership().removed
     }
 
     pub(crate) fn install(self, directory: &mut DataDir) -> Result<(), String> {

@@ -4,6 +4,9 @@
 //! [`ForcedStart`](quorra_net::procedures::ForcedStart) does the same for Quorra's own data. It cannot do so
 //! here, because the converted data no longer lists those members.
 
+mod survey;
+
+use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -14,6 +17,7 @@ use quorra_net::host::Listener;
 use quorra_net::procedures::{Answer, HttpAnswer, Running};
 use serde_json::Value;
 
+use self::survey::{Contact, Found, Survey, Voters};
 use crate::bootstrap::replacement::ask_peers;
 use crate::flags::Config;
 use crate::reactor::network::MemberTls;
@@ -32,6 +36,8 @@ const TAKEOVER: &str = "X-Quorra-Takeover";
 const CONTESTED: &str = "takeover-contested";
 /// The revision of a v3 store before its first write.
 const EMPTY_REVISION: i64 = 1;
+/// How many voters are contacted besides those that this member lists. Each request needs a thread.
+const NEW_VOTERS_MAX: usize = 64;
 const TIMEOUT_MIN: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -44,30 +50,14 @@ pub(crate) enum Conflict {
     )]
     Running(String),
     #[error(
-        "etcd's data was not taken over, because {reason}. Only one member may be forced, and the last \
-         leader has the newest data. If that is this member, keep all others stopped, delete {marker}, \
-         and start again. Otherwise move this data directory and any --wal-dir away, run \"quorractl \
-         member add\", and start with the settings that it prints"
+        "etcd's data was not taken over, because {reason}. Only one side may continue, and each may have \
+         writes that the other lacks. If none has served since the failure, the last leader has the \
+         newest data. To continue with this member, save a snapshot of any other that has served, keep \
+         all others stopped, delete {marker}, and start again. To continue with the other side, first \
+         migrate it if it runs etcd. Then move this data directory and any --wal-dir away, run \
+         \"quorractl member add\", and start with the settings that it prints"
     )]
     Contested { reason: String, marker: String },
-}
-
-/// What runs at a member's peer URL. If the member has several, the greatest result counts.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Found {
-    /// No response, for this reason.
-    Nothing(String),
-    /// Something that does not serve this cluster's data.
-    Other,
-    /// A member of this cluster that still lists this one.
-    Peer,
-    /// An etcd of this cluster that does not list this member, but these voters.
-    Detached(Vec<MemberId>),
-    /// Another forced takeover of this cluster.
-    Rival,
-    /// A Quorra member that has taken over this cluster's data, and does not list this member.
-    Successor,
-    ThisProcess,
 }
 
 /// The members that a takeover would remove.
@@ -78,6 +68,8 @@ pub(super) struct FormerPeers<'a> {
     own: Member,
     has_v3_writes: bool,
     others: Vec<Member>,
+    /// The other members, and those that were removed earlier.
+    known: BTreeSet<MemberId>,
     marker: PathBuf,
     nonce: u64,
     timeout: Duration,
@@ -102,6 +94,7 @@ impl<'a> FormerPeers<'a> {
             own: own.expect("a removed member's data is refused").clone(),
             has_v3_writes: takeover.revision() > EMPTY_REVISION,
             others: takeover.left_behind().to_vec(),
+            known: takeover.removed().clone(),
             marker: directory.target().member.join(CONTESTED),
             nonce: Entropy::open()?.seed()?,
             timeout: TIMEOUT_MIN + read_time,
@@ -129,23 +122,14 @@ impl<'a> FormerPeers<'a> {
             self.check()?;
             // A peer may have been between two stages of its start, in which it gives no member list.
             std::thread::sleep(PAUSE);
-            for (member, found) in self.check()? {
-                if let Found::Nothing(reason) = found {
-                    log::warn!(
-                        reason;
-                        "--force-new-cluster removes the member at {}, which does not respond. If it \
-                         is running, stop it",
-                        member.peer_urls.join(", ")
-                    );
-                }
-            }
+            self.check()?.0.iter().for_each(warn);
             install()
         })?
     }
 
     /// Returns what runs at the other members' addresses, if that permits the takeover.
-    fn check(&self) -> Result<Vec<(&Member, Found)>, Conflict> {
-        let (own, others) = self.ask();
+    fn check(&self) -> Result<Survey, Conflict> {
+        let (own, others) = self.survey();
         // A copy of the data at another address may always be forced, because its former peers never reach
         // it. Not every network lets a host reach its own public address.
         let advertised = urls::strings(&self.config.advertise_peer_urls);
@@ -154,36 +138,47 @@ impl<'a> FormerPeers<'a> {
             found => found == Found::ThisProcess,
         };
         if !is_at_own_address {
-            return Ok(Vec::new());
+            return Ok(Survey::default());
         }
         let contested = |reason| Conflict::Contested { reason, marker: shell_word(&self.marker) };
-        if let Some(reason) = other_writer(&others) {
+        if let Some(reason) = others.continuation(&self.known) {
             if let Err(error) = write(&self.marker, "") {
                 log::warn!("cannot record the refusal: {error}");
             }
             Err(contested(reason))
         } else if self.marker.exists() {
-            let reason = "an earlier start found that another member was forced too, or served \
+            let reason = "an earlier start found that another member was forced too, or continued \
                           without this one";
             Err(contested(reason.into()))
-        } else if let Some(urls) = running_majority(&others) {
+        } else if let Some(urls) = others.running_majority() {
             Err(Conflict::Running(urls))
         } else {
             Ok(others)
         }
     }
 
-    /// What runs at this member's own peer URLs, and at those of each other member.
-    fn ask(&self) -> (Found, Vec<(&Member, Found)>) {
+    /// What runs at this member's own peer URLs, at those of the other members, and at those of the voters
+    /// that only they list.
+    fn survey(&self) -> (Found, Survey) {
         let members = [&self.own].into_iter().chain(&self.others);
-        let urls = Vec::from_iter(members.flat_map(|it| it.peer_urls.iter().cloned()));
+        let mut survey = Survey(self.contact(members.map(|it| (it.id, it.peer_urls.clone()))));
+        let own = survey.0.remove(0);
+        let more = self.contact(survey.uncontacted().into_iter().take(NEW_VOTERS_MAX));
+        survey.0.extend(more);
+        (own.found, survey)
+    }
+
+    fn contact(&self, members: impl Iterator<Item = (MemberId, Vec<String>)>) -> Vec<Contact> {
+        let members = Vec::from_iter(members);
+        let urls = Vec::from_iter(members.iter().flat_map(|(_, urls)| urls.iter().cloned()));
         let request = Request { method: "GET", path: "/members", content_type: "", body: b"" };
         let results = self.send(&urls, &request);
         let mut results = urls.iter().zip(&results).map(|(url, it)| self.classify(url, it));
-        let mut best = |member: &Member| {
-            results.by_ref().take(member.peer_urls.len()).max().unwrap_or(Found::Other)
+        let contact = |(id, urls): (MemberId, Vec<String>)| {
+            let found = results.by_ref().take(urls.len()).max().unwrap_or(Found::Other);
+            Contact { id, urls, found }
         };
-        (best(&self.own), self.others.iter().map(|member| (member, best(member))).collect())
+        members.into_iter().map(contact).collect()
     }
 
     fn send(&self, urls: &[String], request: &Request<'_>) -> Vec<Result<HttpAnswer, String>> {
@@ -217,13 +212,12 @@ impl<'a> FormerPeers<'a> {
         let has_data = own.is_some_and(|it| !it.client_urls.is_empty())
             || running.was_restored
             || is_etcd && !(self.has_v3_writes && self.revision_at(url) == Some(EMPTY_REVISION));
+        let voters = running.members.iter().filter(|it| !it.is_learner && it.id != self.own.id);
+        let voters = Voters::from_iter(voters.map(|it| (it.id, it.peer_urls.clone())));
         match own {
-            _ if !has_data => Found::Other,
-            Some(_) => Found::Peer,
-            None if is_etcd => {
-                let voters = running.members.iter().filter(|it| !it.is_learner);
-                Found::Detached(voters.map(|it| it.id).collect())
-            }
+            _ if !has_data => Found::Bootstrapped,
+            Some(_) => Found::Peer(voters),
+            None if is_etcd => Found::Detached(voters),
             None => Found::Successor,
         }
     }
@@ -238,73 +232,19 @@ impl<'a> FormerPeers<'a> {
     }
 }
 
-/// The peer URLs at which something that is wanted was found, if there are any.
-fn urls_of(others: &[(&Member, Found)], is_wanted: impl Fn(&Found) -> bool) -> Option<String> {
-    let members = others.iter().filter(|(_, found)| is_wanted(found));
-    let urls = Vec::from_iter(members.flat_map(|(member, _)| member.peer_urls.clone()));
-    (!urls.is_empty()).then(|| urls.join(", "))
-}
-
-/// Describes the peers that accept writes without this member, or are about to.
-fn other_writer(others: &[(&Member, Found)]) -> Option<String> {
-    if let Some(urls) = urls_of(others, |it| matches!(it, Found::Successor | Found::Rival)) {
-        return Some(format!("--force-new-cluster was also used at {urls}"));
-    }
-    // An etcd may only have missed the addition of this member. It then lacks a quorum if too many of the
-    // voters that it lists are gone.
-    let is_gone = |id: &&MemberId| {
-        others
-            .iter()
-            .any(|(it, found)| it.id == **id && matches!(found, Found::Nothing(_) | Found::Other))
-    };
-    let has_quorum = |found: &Found| match found {
-        Found::Detached(voters) => 2 * voters.iter().filter(is_gone).count() < voters.len(),
-        _ => false,
-    };
-    let urls = urls_of(others, has_quorum)?;
-    Some(format!("the etcd at {urls} serves this cluster without this member"))
-}
-
-/// The URLs of the running peers, if they include most of the other voters. Together with this member, they
-/// are a quorum.
-fn running_majority(others: &[(&Member, Found)]) -> Option<String> {
-    let voters = others.iter().filter(|(member, _)| !member.is_learner);
-    let running = voters.clone().filter(|(_, found)| *found == Found::Peer);
-    urls_of(others, |it| *it == Found::Peer).filter(|_| 2 * running.count() > voters.count())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn member(name: &str, is_learner: bool) -> Member {
-        let (peer_urls, client_urls) = (vec![name.to_owned()], Vec::new());
-        Member { id: MemberId(1), name: name.into(), peer_urls, client_urls, is_learner }
-    }
-
-    #[test]
-    fn only_voters_that_serve_the_data_count_toward_the_majority() {
-        use Found::{Other, Peer};
-        let (b, c, learner) = (member("b", false), member("c", false), member("learner", true));
-        let running = |x, y, z| running_majority(&[(&b, x), (&c, y), (&learner, z)]);
-        assert_eq!(running(Peer, Peer, Other).as_deref(), Some("b, c"));
-        assert_eq!(running(Peer, Other, Peer), None);
-        assert_eq!(running(Peer, Found::Nothing("refused".into()), Peer), None);
-        assert_eq!(running_majority(&[(&learner, Peer)]), None);
-    }
-
-    #[test]
-    fn an_etcd_that_does_not_list_this_member_is_a_writer_only_with_a_quorum() {
-        let (b, c) = (member("b", false), Member { id: MemberId(2), ..member("c", false) });
-        let writes = |voters: &[u64], at_c| {
-            let at_b = Found::Detached(voters.iter().copied().map(MemberId).collect());
-            other_writer(&[(&b, at_b), (&c, at_c)]).is_some()
-        };
-        let down = || Found::Nothing("refused".into());
-        assert!(writes(&[1], down()));
-        assert!(writes(&[1, 3], down()), "a voter that was added later may be running");
-        assert!(writes(&[1, 2], Found::Peer));
-        assert!(!writes(&[1, 2], down()));
-        assert!(!writes(&[1, 2], Found::Other));
+/// Warns about a member that does not prevent the takeover, but may serve clients beside it.
+fn warn(contact: &Contact) {
+    let urls = contact.urls.join(", ");
+    match &contact.found {
+        Found::Nothing(reason) => log::warn!(
+            reason;
+            "--force-new-cluster removes the member at {urls}, which does not respond. If it is \
+             running, stop it"
+        ),
+        Found::Bootstrapped => log::warn!(
+            "the member at {urls} was bootstrapped again without this cluster's data, and is a \
+             separate cluster. Stop it, so that no client uses it"
+        ),
+        _ => {}
     }
 }
