@@ -63,6 +63,16 @@ fn restore_all(cluster: &mut Cluster) {
     }
 }
 
+fn member_command(via: &Member, arguments: &[&str]) -> String {
+    etcdctl("3", &via.client.address, &[&["member"], arguments].concat(), "")
+}
+
+fn id_of(member: &Member, via: &Member) -> String {
+    let list = member_command(via, &["list"]);
+    let line = list.lines().find(|it| it.contains(&member.name)).expect("it is listed");
+    line.split(',').next().expect("the ID comes first").to_owned()
+}
+
 fn assert_refused(member: &mut Member, reason: &str) {
     assert_eq!(member.wait_for_end().code(), Some(1));
     assert!(member.log().contains(reason), "{reason:?} is not in the log");
@@ -196,21 +206,37 @@ fn a_forced_takeover_is_refused_beside_a_quorum_that_includes_a_newer_member() {
     let [first, second, stale] = &mut cluster.members[..] else { unreachable!() };
     stale.kill();
     put(first, "without the third");
-    let change = |arguments: &[&str]| etcdctl("3", &first.client.address, arguments, "");
-    change(&["member", "add", "added", &format!("--peer-urls={}", added.peer)]);
+    member_command(first, &["add", "added", &format!("--peer-urls={}", added.peer)]);
     let peers = [&*first, second, stale, &added].map(|it| format!("{}={}", it.name, it.peer));
     let peers = format!("--initial-cluster={}", peers.join(","));
     added.add_flags(&[peers, "--initial-cluster-state=existing".to_owned()]);
     added.start_as(ETCD);
     put(&added, "with the new member");
-    let list = change(&["member", "list"]);
-    let line = list.lines().find(|it| it.contains(&second.name)).expect("it is listed");
-    change(&["member", "remove", line.split(',').next().expect("the ID comes first")]);
+    member_command(first, &["remove", &id_of(second, first)]);
     second.kill();
     put(first, "after the replacement");
 
     force(stale);
     assert_refused(stale, "most of the other voters still run");
+    put(first, "later");
+}
+
+#[test]
+fn a_member_whose_peer_url_was_updated_is_not_taken_for_a_copy() {
+    if !has_etcd() {
+        return;
+    }
+    let mut cluster = etcd_cluster("takeover-moved");
+    let urls = free_urls(2);
+    let mut moved = Member::new(cluster.path(), "moved", &urls[0], &urls[1]);
+    let [first, _, third] = &mut cluster.members[..] else { unreachable!() };
+    third.kill();
+    put(first, "without the third");
+    let flag = format!("--peer-urls={}", moved.peer);
+    member_command(first, &["update", &id_of(third, first), &flag]);
+    copy(&third.data_dir, &moved.data_dir);
+    force(&mut moved);
+    assert_refused(&mut moved, "most of the other voters still run");
     put(first, "later");
 }
 

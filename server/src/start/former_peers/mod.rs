@@ -51,11 +51,11 @@ pub(crate) enum Conflict {
     Running(String),
     #[error(
         "etcd's data was not taken over, because {reason}. Only one side may continue, and each may have \
-         writes that the other lacks. If none has served since the failure, the last leader has the \
-         newest data. To continue with this member, save a snapshot of any other that has served, keep \
-         all others stopped, delete {marker}, and start again. To continue with the other side, first \
-         migrate it if it runs etcd. Then move this data directory and any --wal-dir away, run \
-         \"quorractl member add\", and start with the settings that it prints"
+         writes that the other lacks. If neither has served since the failure, the last leader has the \
+         newest data. To continue with this member, save a snapshot of any other member that has \
+         served, keep all others stopped, delete {marker}, and start again. To continue with the other \
+         side, first take over its data if it runs etcd. Then move this data directory and any \
+         --wal-dir away, run \"quorractl member add\", and start with the settings that it prints"
     )]
     Contested { reason: String, marker: String },
 }
@@ -129,15 +129,9 @@ impl<'a> FormerPeers<'a> {
 
     /// Returns what runs at the other members' addresses, if that permits the takeover.
     fn check(&self) -> Result<Survey, Conflict> {
-        let (own, others) = self.survey();
-        // A copy of the data at another address may always be forced, because its former peers never reach
-        // it. Not every network lets a host reach its own public address.
-        let advertised = urls::strings(&self.config.advertise_peer_urls);
-        let is_at_own_address = match own {
-            Found::Nothing(_) => self.own.peer_urls.iter().any(|it| advertised.contains(it)),
-            found => found == Found::ThisProcess,
-        };
-        if !is_at_own_address {
+        let others = self.survey();
+        // A copy of the data at another address may always be forced, because its former peers never reach it.
+        if !self.is_at_own_address(&others) {
             return Ok(Survey::default());
         }
         let contested = |reason| Conflict::Contested { reason, marker: shell_word(&self.marker) };
@@ -157,15 +151,26 @@ impl<'a> FormerPeers<'a> {
         }
     }
 
-    /// What runs at this member's own peer URLs, at those of the other members, and at those of the voters
-    /// that only they list.
-    fn survey(&self) -> (Found, Survey) {
-        let members = [&self.own].into_iter().chain(&self.others);
-        let mut survey = Survey(self.contact(members.map(|it| (it.id, it.peer_urls.clone()))));
-        let own = survey.0.remove(0);
-        let more = self.contact(survey.uncontacted().into_iter().take(NEW_VOTERS_MAX));
+    /// What runs at the peer URLs of the other members, and at those of the voters that only they list.
+    fn survey(&self) -> Survey {
+        let members = self.others.iter().map(|it| (it.id, it.peer_urls.clone()));
+        let mut survey = Survey(self.contact(members));
+        let more = self.contact(survey.uncontacted(&self.known).into_iter().take(NEW_VOTERS_MAX));
         survey.0.extend(more);
-        (own.found, survey)
+        survey
+    }
+
+    /// Whether this process runs at one of the member's peer URLs. They may have been updated while the member
+    /// was down, so those in its peers' lists count too.
+    fn is_at_own_address(&self, others: &Survey) -> bool {
+        let advertised = urls::strings(&self.config.advertise_peer_urls);
+        let listed = BTreeSet::from_iter(self.own.peer_urls.iter().chain(others.own_urls()));
+        let results = self.contact(listed.into_iter().map(|it| (self.own.id, vec![it.clone()])));
+        results.iter().any(|it| match it.found {
+            // Not every network lets a host reach its own public address.
+            Found::Nothing(_) => it.urls.iter().any(|url| advertised.contains(url)),
+            _ => it.found == Found::ThisProcess,
+        })
     }
 
     fn contact(&self, members: impl Iterator<Item = (MemberId, Vec<String>)>) -> Vec<Contact> {
@@ -216,10 +221,20 @@ impl<'a> FormerPeers<'a> {
         let voters = Voters::from_iter(voters.map(|it| (it.id, it.peer_urls.clone())));
         match own {
             _ if !has_data => Found::Bootstrapped,
-            Some(_) => Found::Peer(voters),
+            // The forced start of etcd 3.4 removes the other voters, but can keep a learner.
+            Some(own)
+                if is_etcd && own.is_learner && voters.len() == 1 && self.other_voters() > 1 =>
+            {
+                Found::Detached(voters)
+            }
+            Some(own) => Found::Peer { voters, own_urls: own.peer_urls.clone() },
             None if is_etcd => Found::Detached(voters),
             None => Found::Successor,
         }
+    }
+
+    fn other_voters(&self) -> usize {
+        self.others.iter().filter(|it| !it.is_learner).count()
     }
 
     /// The revision of the etcd at this peer URL, from the request that etcd's corruption check sends. It asks
@@ -238,7 +253,7 @@ fn warn(contact: &Contact) {
     match &contact.found {
         Found::Nothing(reason) => log::warn!(
             reason;
-            "--force-new-cluster removes the member at {urls}, which does not respond. If it is \
+            "--force-new-cluster removes the member at {urls}, which cannot be checked. If it is \
              running, stop it"
         ),
         Found::Bootstrapped => log::warn!(

@@ -18,9 +18,12 @@ pub(super) enum Found {
     Other,
     /// A member that has lost its data and was bootstrapped again, which gave it this cluster's ID.
     Bootstrapped,
-    /// A member of this cluster that lists this one. The voters do not include this one.
-    Peer(Voters),
-    /// An etcd of this cluster that does not list this member.
+    /// A member of this cluster that lists this one at `own_urls`, and these other voters.
+    Peer {
+        voters: Voters,
+        own_urls: Vec<String>,
+    },
+    /// An etcd of this cluster that has removed this member, or has never listed it.
     Detached(Voters),
     /// Another forced takeover of this cluster.
     Rival,
@@ -32,7 +35,7 @@ pub(super) enum Found {
 impl Found {
     fn voters(&self) -> Option<&Voters> {
         match self {
-            Self::Peer(voters) | Self::Detached(voters) => Some(voters),
+            Self::Peer { voters, .. } | Self::Detached(voters) => Some(voters),
             _ => None,
         }
     }
@@ -50,17 +53,26 @@ pub(super) struct Contact {
 pub(super) struct Survey(pub(super) Vec<Contact>);
 
 impl Survey {
-    /// The voters that a peer lists, and that have not been contacted at the listed URLs.
-    pub(super) fn uncontacted(&self) -> Voters {
+    /// The voters that a peer lists, and that have not been contacted at the listed URLs. `known` has every other
+    /// member that this one's data lists, or has listed. Those that it has removed belong to no quorum.
+    pub(super) fn uncontacted(&self, known: &BTreeSet<MemberId>) -> Voters {
+        let is_removed = |id| known.contains(&id) && self.0.iter().all(|it| it.id != id);
         let is_contacted =
             |id, urls: &[String]| self.0.iter().any(|it| it.id == id && it.urls == urls);
         let listed = self.0.iter().filter_map(|it| it.found.voters()).flatten();
-        let missing = listed.filter(|(id, urls)| !is_contacted(**id, urls));
+        let missing = listed.filter(|(id, urls)| !is_removed(**id) && !is_contacted(**id, urls));
         missing.map(|(id, urls)| (*id, urls.clone())).collect()
     }
 
-    /// Describes the peers that continue the cluster without this member. `known` has every other member that
-    /// this one's data lists, or has listed.
+    /// The peer URLs at which the peers list this member.
+    pub(super) fn own_urls(&self) -> impl Iterator<Item = &String> {
+        self.0.iter().flat_map(|it| match &it.found {
+            Found::Peer { own_urls, .. } => own_urls.as_slice(),
+            _ => &[],
+        })
+    }
+
+    /// Describes the peers that continue the cluster without this member.
     pub(super) fn continuation(&self, known: &BTreeSet<MemberId>) -> Option<String> {
         if let Some(urls) = self.urls(|it| matches!(it.found, Found::Successor | Found::Rival)) {
             return Some(format!("--force-new-cluster was also used at {urls}"));
@@ -77,7 +89,6 @@ impl Survey {
     }
 
     /// The URLs of the running members, if they include most of the other voters that one of them lists.
-    /// Together with this member, they are a quorum.
     pub(super) fn running_majority(&self) -> Option<String> {
         let mut lists = self.0.iter().filter_map(|it| it.found.voters());
         let has_majority = lists.any(|it| self.is_majority_running(it));
@@ -100,7 +111,7 @@ impl Survey {
 
 #[cfg(test)]
 mod tests {
-    use super::Found::{Bootstrapped, Detached, Other, Peer};
+    use super::Found::{Bootstrapped, Detached, Other};
     use super::*;
 
     fn voters(ids: &[u64]) -> Voters {
@@ -114,29 +125,36 @@ mod tests {
         Survey((1..).zip(results).map(contact).collect())
     }
 
+    fn listing(ids: &[u64]) -> Found {
+        Found::Peer { voters: voters(ids), own_urls: Vec::new() }
+    }
+
     fn down() -> Found {
         Found::Nothing("refused".into())
     }
 
     #[test]
     fn only_voters_that_serve_the_data_count_toward_the_majority() {
-        let peer = || Peer(voters(&[1, 2]));
+        let peer = || listing(&[1, 2]);
         let running = |second, learner| survey([peer(), second, learner]).running_majority();
         assert_eq!(running(peer(), Other).as_deref(), Some("m1, m2"));
         for second in [Other, Bootstrapped, down()] {
             assert_eq!(running(second, peer()), None);
         }
-        assert_eq!(survey([Peer(voters(&[]))]).running_majority(), None);
+        assert_eq!(survey([listing(&[])]).running_majority(), None);
     }
 
     #[test]
     fn a_majority_is_counted_in_the_list_of_a_running_peer() {
-        let peer = || Peer(voters(&[1, 3]));
-        assert_eq!(survey([peer(), down()]).uncontacted(), voters(&[3]));
+        let peer = || listing(&[1, 3]);
+        let uncontacted = |known: &[u64]| {
+            survey([peer(), down()]).uncontacted(&voters(known).into_keys().collect())
+        };
+        assert_eq!(uncontacted(&[1, 2]), voters(&[3]));
+        assert_eq!(uncontacted(&[1, 2, 3]), voters(&[]), "this member has seen its removal");
         assert_eq!(survey([peer(), down(), peer()]).running_majority().as_deref(), Some("m1, m3"));
         assert_eq!(survey([peer(), down(), down()]).running_majority(), None);
-        // The forced start of etcd 3.4 can keep a learner in its list.
-        assert!(survey([Peer(voters(&[1])), down(), down()]).running_majority().is_some());
+        assert!(survey([listing(&[1]), down(), down()]).running_majority().is_some());
     }
 
     #[test]
@@ -147,7 +165,7 @@ mod tests {
         };
         assert!(continues(&[1], down()));
         assert!(continues(&[1, 4], down()), "it has added a voter that this member never knew");
-        assert!(continues(&[1, 2, 3], Peer(voters(&[1, 2, 3]))));
+        assert!(continues(&[1, 2, 3], listing(&[1, 2, 3])));
         assert!(!continues(&[1, 2, 3], down()));
         assert!(!continues(&[1, 2], Bootstrapped));
     }
