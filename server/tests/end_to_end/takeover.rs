@@ -122,6 +122,7 @@ fn a_forced_takeover_is_refused_beside_a_quorum_of_etcd_except_on_a_copy() {
     copy(&first.data_dir, &rehearsal.data_dir);
     force(&mut rehearsal);
     assert_eq!(value(&rehearsal).as_deref(), Some("by etcd"));
+    rehearsal.wait_for_line(&["The original one still runs at", &second.peer.to_string()]);
     first.start_as(ETCD);
     put(first, "in etcd again");
 

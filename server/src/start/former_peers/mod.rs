@@ -122,17 +122,24 @@ impl<'a> FormerPeers<'a> {
             self.check()?;
             // A peer may have been between two stages of its start, in which it gives no member list.
             std::thread::sleep(PAUSE);
-            self.check()?.0.iter().for_each(warn);
+            for warning in self.check()? {
+                log::warn!("{warning}");
+            }
             install()
         })?
     }
 
-    /// Returns what runs at the other members' addresses, if that permits the takeover.
-    fn check(&self) -> Result<Survey, Conflict> {
+    /// Returns warnings about the other members, if they permit the takeover.
+    fn check(&self) -> Result<Vec<String>, Conflict> {
         let others = self.survey();
         // A copy of the data at another address may always be forced, because its former peers never reach it.
         if !self.is_at_own_address(&others) {
-            return Ok(Survey::default());
+            return Ok(Vec::from_iter(others.serving().map(|urls| {
+                format!(
+                    "this member is at a peer URL that its cluster does not list, so it becomes a \
+                     separate cluster. The original one still runs at {urls}"
+                )
+            })));
         }
         let contested = |reason| Conflict::Contested { reason, marker: shell_word(&self.marker) };
         if let Some(reason) = others.continuation(&self.known) {
@@ -147,7 +154,7 @@ impl<'a> FormerPeers<'a> {
         } else if let Some(urls) = others.running_majority() {
             Err(Conflict::Running(urls))
         } else {
-            Ok(others)
+            Ok(others.0.iter().filter_map(warning).collect())
         }
     }
 
@@ -155,7 +162,7 @@ impl<'a> FormerPeers<'a> {
     fn survey(&self) -> Survey {
         let members = self.others.iter().map(|it| (it.id, it.peer_urls.clone()));
         let mut survey = Survey(self.contact(members));
-        let more = self.contact(survey.uncontacted(&self.known).into_iter().take(NEW_VOTERS_MAX));
+        let more = self.contact(survey.uncontacted().into_iter().take(NEW_VOTERS_MAX));
         survey.0.extend(more);
         survey
     }
@@ -166,11 +173,14 @@ impl<'a> FormerPeers<'a> {
         let advertised = urls::strings(&self.config.advertise_peer_urls);
         let listed = BTreeSet::from_iter(self.own.peer_urls.iter().chain(others.own_urls()));
         let results = self.contact(listed.into_iter().map(|it| (self.own.id, vec![it.clone()])));
-        results.iter().any(|it| match it.found {
-            // Not every network lets a host reach its own public address.
-            Found::Nothing(_) => it.urls.iter().any(|url| advertised.contains(url)),
-            _ => it.found == Found::ThisProcess,
-        })
+        // Not every network lets a host reach its own public address.
+        let is_unreachable = |it: &Contact| {
+            matches!(it.found, Found::Nothing(_)) && advertised.contains(&it.urls[0])
+        };
+        match results.iter().map(|it| &it.found).max() {
+            Some(Found::Nothing(_) | Found::Other) => results.iter().any(is_unreachable),
+            found => found == Some(&Found::ThisProcess),
+        }
     }
 
     fn contact(&self, members: impl Iterator<Item = (MemberId, Vec<String>)>) -> Vec<Contact> {
@@ -221,20 +231,10 @@ impl<'a> FormerPeers<'a> {
         let voters = Voters::from_iter(voters.map(|it| (it.id, it.peer_urls.clone())));
         match own {
             _ if !has_data => Found::Bootstrapped,
-            // The forced start of etcd 3.4 removes the other voters, but can keep a learner.
-            Some(own)
-                if is_etcd && own.is_learner && voters.len() == 1 && self.other_voters() > 1 =>
-            {
-                Found::Detached(voters)
-            }
             Some(own) => Found::Peer { voters, own_urls: own.peer_urls.clone() },
             None if is_etcd => Found::Detached(voters),
             None => Found::Successor,
         }
-    }
-
-    fn other_voters(&self) -> usize {
-        self.others.iter().filter(|it| !it.is_learner).count()
     }
 
     /// The revision of the etcd at this peer URL, from the request that etcd's corruption check sends. It asks
@@ -247,19 +247,18 @@ impl<'a> FormerPeers<'a> {
     }
 }
 
-/// Warns about a member that does not prevent the takeover, but may serve clients beside it.
-fn warn(contact: &Contact) {
+/// The warning about a member that does not prevent the takeover, but may serve clients beside it.
+fn warning(contact: &Contact) -> Option<String> {
     let urls = contact.urls.join(", ");
     match &contact.found {
-        Found::Nothing(reason) => log::warn!(
-            reason;
-            "--force-new-cluster removes the member at {urls}, which cannot be checked. If it is \
-             running, stop it"
-        ),
-        Found::Bootstrapped => log::warn!(
+        Found::Nothing(reason) => Some(format!(
+            "--force-new-cluster removes the member at {urls}, which cannot be checked ({reason}). If \
+             it is running, stop it"
+        )),
+        Found::Bootstrapped => Some(format!(
             "the member at {urls} was bootstrapped again without this cluster's data, and is a \
              separate cluster. Stop it, so that no client uses it"
-        ),
-        _ => {}
+        )),
+        _ => None,
     }
 }

@@ -33,6 +33,10 @@ pub(super) enum Found {
 }
 
 impl Found {
+    fn is_forced_quorra(&self) -> bool {
+        matches!(self, Self::Successor | Self::Rival)
+    }
+
     fn voters(&self) -> Option<&Voters> {
         match self {
             Self::Peer { voters, .. } | Self::Detached(voters) => Some(voters),
@@ -49,18 +53,16 @@ pub(super) struct Contact {
 }
 
 /// The other members, and what runs at their addresses.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Survey(pub(super) Vec<Contact>);
 
 impl Survey {
-    /// The voters that a peer lists, and that have not been contacted at the listed URLs. `known` has every other
-    /// member that this one's data lists, or has listed. Those that it has removed belong to no quorum.
-    pub(super) fn uncontacted(&self, known: &BTreeSet<MemberId>) -> Voters {
-        let is_removed = |id| known.contains(&id) && self.0.iter().all(|it| it.id != id);
+    /// The voters that a peer lists, and that have not been contacted at the listed URLs.
+    pub(super) fn uncontacted(&self) -> Voters {
         let is_contacted =
             |id, urls: &[String]| self.0.iter().any(|it| it.id == id && it.urls == urls);
         let listed = self.0.iter().filter_map(|it| it.found.voters()).flatten();
-        let missing = listed.filter(|(id, urls)| !is_removed(**id) && !is_contacted(**id, urls));
+        let missing = listed.filter(|(id, urls)| !is_contacted(**id, urls));
         missing.map(|(id, urls)| (*id, urls.clone())).collect()
     }
 
@@ -72,16 +74,22 @@ impl Survey {
         })
     }
 
-    /// Describes the peers that continue the cluster without this member.
+    /// The URLs of the members that serve this cluster's data, or are about to.
+    pub(super) fn serving(&self) -> Option<String> {
+        self.urls(|it| it.found.voters().is_some() || it.found.is_forced_quorra())
+    }
+
+    /// Describes the peers that continue the cluster without this member. `known` has every other member that
+    /// this one's data lists, or has listed.
     pub(super) fn continuation(&self, known: &BTreeSet<MemberId>) -> Option<String> {
-        if let Some(urls) = self.urls(|it| matches!(it.found, Found::Successor | Found::Rival)) {
+        if let Some(urls) = self.urls(|it| it.found.is_forced_quorra()) {
             return Some(format!("--force-new-cluster was also used at {urls}"));
         }
-        // An etcd may only have missed the addition of this member. Its list then has no newer voter either,
-        // and it cannot accept writes without a quorum.
+        // A forced etcd lists only itself and the voters that were added since. With any other list, it may only
+        // have missed the addition of this member.
         let urls = self.urls(|contact| match &contact.found {
             Found::Detached(voters) => {
-                self.is_majority_running(voters) || voters.keys().any(|id| !known.contains(id))
+                voters.len() == 1 || voters.keys().any(|id| !known.contains(id))
             }
             _ => false,
         })?;
@@ -147,26 +155,23 @@ mod tests {
     #[test]
     fn a_majority_is_counted_in_the_list_of_a_running_peer() {
         let peer = || listing(&[1, 3]);
-        let uncontacted = |known: &[u64]| {
-            survey([peer(), down()]).uncontacted(&voters(known).into_keys().collect())
-        };
-        assert_eq!(uncontacted(&[1, 2]), voters(&[3]));
-        assert_eq!(uncontacted(&[1, 2, 3]), voters(&[]), "this member has seen its removal");
+        assert_eq!(survey([peer(), down()]).uncontacted(), voters(&[3]));
         assert_eq!(survey([peer(), down(), peer()]).running_majority().as_deref(), Some("m1, m3"));
         assert_eq!(survey([peer(), down(), down()]).running_majority(), None);
         assert!(survey([listing(&[1]), down(), down()]).running_majority().is_some());
     }
 
     #[test]
-    fn an_etcd_that_has_only_missed_this_member_needs_a_quorum_to_continue() {
+    fn an_etcd_that_has_only_missed_this_member_causes_no_lasting_refusal() {
         let known = BTreeSet::from([1, 2, 3].map(MemberId));
-        let continues = |listed, second| {
-            survey([Detached(voters(listed)), second, down()]).continuation(&known).is_some()
+        let refusals = |listed, second| {
+            let survey = survey([Detached(voters(listed)), second, down()]);
+            (survey.continuation(&known).is_some(), survey.running_majority().is_some())
         };
-        assert!(continues(&[1], down()));
-        assert!(continues(&[1, 4], down()), "it has added a voter that this member never knew");
-        assert!(continues(&[1, 2, 3], listing(&[1, 2, 3])));
-        assert!(!continues(&[1, 2, 3], down()));
-        assert!(!continues(&[1, 2], Bootstrapped));
+        assert_eq!(refusals(&[1], down()), (true, true));
+        assert_eq!(refusals(&[1, 4], down()), (true, false), "this member never knew voter 4");
+        assert_eq!(refusals(&[1, 2, 3], listing(&[1, 2, 3])), (false, true));
+        assert_eq!(refusals(&[1, 2, 3], down()), (false, false));
+        assert_eq!(refusals(&[1, 2], Bootstrapped), (false, false));
     }
 }
