@@ -1,6 +1,6 @@
 //! Measures for how long the commit index has stood still, across changes of leader.
 //!
-//! A leader that cannot commit hands over to another voter. If no voter can commit, they take turns, and none
+//! A leader that cannot commit transfers leadership. If no voter can commit, they take turns, and none
 //! of them waits long enough to report a stall of its own.
 
 use alloc::collections::BTreeMap;

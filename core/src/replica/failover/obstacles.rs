@@ -64,7 +64,7 @@ impl Obstacles {
         let is_led = members.values().any(|it| it.leader.is_some());
         let commit_wait_max = COMMIT_WAIT_MIN.max(timeout * 3);
         let mut seen = BTreeSet::new();
-        // A stall that has outlasted earlier leaders is reported at once, because this one may soon hand over too.
+        // A stall that has outlasted earlier leaders is reported at once, because this one may not last either.
         if let Some((leader, waited)) = self.commit_stall.review(members, timeout / 2)
             && waited >= commit_wait_max + timeout / 2 * REVIEWS
         {
