@@ -177,10 +177,8 @@ fn a_restored_leader_that_cannot_read_its_snapshot_remembers_its_restore() {
     (0..3).for_each(|at| s.expect(at, "key", "saved"));
 }
 
-/// The leader cannot replace its snapshot before the cluster key is committed, and its quorum needs an empty
-/// member.
-#[test]
-fn a_restored_leader_that_cannot_read_its_snapshot_hands_over() {
+/// Members 0 and 1 are restored. The other three are empty, and are behind slow links.
+fn two_restored_of_five() -> Scenario {
     let mut s = Scenario::start(5);
     let snapshot = saved(&mut s);
     (0..2).for_each(|at| s.restore(at, &snapshot));
@@ -190,6 +188,14 @@ fn a_restored_leader_that_cannot_read_its_snapshot_hands_over() {
         (0..2).for_each(|restored| s.set_round_trip(restored, at, seconds(1) / 5));
     }
     (0..5).for_each(|at| s.restart(at));
+    s
+}
+
+/// The leader cannot replace its snapshot before the cluster key is committed, and its quorum needs an empty
+/// member.
+#[test]
+fn a_restored_leader_that_cannot_read_its_snapshot_hands_over() {
+    let mut s = two_restored_of_five();
     let leader = s.leader();
     s.fail_reads(leader);
     (0..5).for_each(|at| s.expect(at, "key", "saved"));
@@ -198,15 +204,7 @@ fn a_restored_leader_that_cannot_read_its_snapshot_hands_over() {
 /// The restored members take turns as the leader, each for too short a time to report a stall of its own.
 #[test]
 fn doctor_reports_a_stall_that_outlasts_each_leader() {
-    let mut s = Scenario::start(5);
-    let snapshot = saved(&mut s);
-    (0..2).for_each(|at| s.restore(at, &snapshot));
-    for at in 2..5 {
-        s.wipe(at);
-        s.set(at, Flag::Existing);
-        (0..2).for_each(|restored| s.set_round_trip(restored, at, seconds(1) / 5));
-    }
-    (0..5).for_each(|at| s.restart(at));
+    let mut s = two_restored_of_five();
     s.leader();
     (0..2).for_each(|at| s.fail_reads(at));
     let is_stalled =
