@@ -10,11 +10,10 @@
 use std::time::Duration;
 
 use quorra_core::replica::Former;
-use quorra_core::store::membership::Member;
 
 use super::peers::{HISTORY, ROOT, has_published};
 use super::rejoin::PAUSE;
-use super::{Answer, Environment, HttpAnswer, Level};
+use super::{Answer, Environment, Found, HttpAnswer, Level, PeerSurvey, Running};
 use crate::arbitration::Record;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -31,20 +30,6 @@ pub struct ForcedStart {
     record: Record,
     advertised: Vec<String>,
     nonce: String,
-}
-
-/// What runs at a former member's address.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Found {
-    Nothing,
-    /// A process without intact data of this history.
-    Other,
-    /// A member of a history that has taken this one's place.
-    Successor,
-    Intact,
-    /// Like `Intact`, but that member is also starting with `--force-new-cluster`.
-    Forcing,
-    ThisProcess,
 }
 
 impl ForcedStart {
@@ -72,18 +57,22 @@ impl ForcedStart {
     pub async fn may_force(&self, environment: &impl Environment) -> bool {
         let (began, mut is_logged) = (environment.now(), false);
         loop {
-            let found = self.ask(environment).await;
-            if !self.is_at_own_address(&found) {
+            let survey = self.survey(environment).await;
+            if !survey.is_at_listed_url() {
+                if let Some(text) = survey.copy_warning() {
+                    environment.log(Level::Warning, &text);
+                }
                 return true;
             }
-            if let Some(reason) = self.objection(&found) {
+            if let Some(reason) = self.objection(&survey) {
                 let text = format!(
                     "--force-new-cluster is ignored, and this member starts as an ordinary one: {reason}"
                 );
                 environment.log(Level::Warning, &text);
                 return false;
             }
-            if !self.is_left_on() || found.len() == 1 || environment.now() >= began + LEFT_ON_WAIT {
+            let is_alone = self.former.membership.members.len() == 1;
+            if !self.is_left_on() || is_alone || environment.now() >= began + LEFT_ON_WAIT {
                 return true;
             }
             if !std::mem::replace(&mut is_logged, true) {
@@ -102,19 +91,28 @@ impl ForcedStart {
         recorded.unwrap_or(self.former.history != self.former.root)
     }
 
-    async fn ask(&self, environment: &impl Environment) -> Vec<(&Member, Found)> {
-        let members = self.former.membership.members.values();
-        let urls = Vec::from_iter(members.clone().flat_map(|it| it.peer_urls.iter().cloned()));
-        let results = environment.ask_peers(&urls, "GET", "/members", TIMEOUT).await;
-        let mut results = results.iter().map(|it| self.classify(it));
-        let best = |member: &Member| results.by_ref().take(member.peer_urls.len()).max();
-        members.clone().zip(members.map(best).map(|it| it.unwrap_or(Found::Nothing))).collect()
+    async fn survey(&self, environment: &impl Environment) -> PeerSurvey {
+        let stored = self.former.membership.members.values().cloned().collect();
+        let mut survey = PeerSurvey::new(self.former.member, stored, self.advertised.clone())
+            .with_committed(self.former.committed);
+        while let Some(urls) = survey.uncontacted() {
+            let results = environment.ask_peers(&urls, "GET", "/members", TIMEOUT).await;
+            for (url, result) in urls.into_iter().zip(results) {
+                let (list, answer) = (Answer::read(&result).running().cloned(), result.ok());
+                let history = answer.as_ref().and_then(|it| it.history(HISTORY));
+                let found = answer.map_or(Found::Nothing, |it| self.classify(&it, list.as_ref()));
+                // A member that has paused or yielded gives no vote, but its list shows who else to contact.
+                let is_related =
+                    found != Found::Other || history.is_some() && history == self.former.history;
+                survey.record(url, found, list.filter(|_| is_related));
+            }
+        }
+        survey
     }
 
-    fn classify(&self, result: &Result<HttpAnswer, String>) -> Found {
-        let (Ok(answer), former) = (result, &self.former) else { return Found::Nothing };
-        let (history, list) = (answer.history(HISTORY), Answer::read(result));
-        let is_intact = match (answer.header(STARTING), list.running()) {
+    fn classify(&self, answer: &HttpAnswer, list: Option<&Running>) -> Found {
+        let (history, former) = (answer.history(HISTORY), &self.former);
+        let is_intact = match (answer.header(STARTING), list) {
             (Some(nonce), _) if nonce == self.nonce => return Found::ThisProcess,
             _ if history.is_some_and(|it| self.record.has_yielded_to(it)) => {
                 return Found::Successor;
@@ -143,39 +141,20 @@ impl ForcedStart {
         if is_intact { Found::Intact } else { Found::Other }
     }
 
-    /// Whether this process runs at the member's listed peer URL. If not, it runs on a copy of the data and
-    /// may always be forced, because its former peers never reach it.
-    fn is_at_own_address(&self, found: &[(&Member, Found)]) -> bool {
-        match found.iter().find(|(member, _)| member.id == self.former.member) {
-            Some((_, Found::ThisProcess)) => true,
-            // Not every network lets a host reach its own public address.
-            Some((own, Found::Nothing)) => {
-                own.peer_urls.iter().any(|it| self.advertised.contains(it))
-            }
-            _ => false,
-        }
-    }
-
     /// The reason to ignore the flag, if there is one.
-    fn objection(&self, found: &[(&Member, Found)]) -> Option<&'static str> {
-        let voters = found.iter().filter(|(member, _)| !member.is_learner);
-        let others = voters.clone().filter(|(member, _)| member.id != self.former.member);
-        let intact =
-            others.clone().filter(|(_, it)| matches!(it, Found::Intact | Found::Forcing)).count();
-        let (voters, others) = (voters.count(), others.count());
-        let own_vote = usize::from(voters > others && self.former.is_intact);
-        let finds = |wanted| found.iter().any(|(_, it)| *it == wanted);
+    fn objection(&self, survey: &PeerSurvey) -> Option<&'static str> {
+        let finds = |wanted| survey.urls(&[wanted]).is_some();
         if self.is_left_on() && self.record.has_yielded() {
             Some(
                 "its history has yielded to another one. Remove the flag. To keep this history, use --overrule-history first",
             )
         } else if finds(Found::Successor) {
             Some("a former peer already serves another history. Remove the flag")
-        } else if 2 * intact > others {
+        } else if survey.has_running_majority() {
             Some(
                 "a quorum of the other members is running with intact data. Remove the flag, or stop them first",
             )
-        } else if self.is_left_on() && 2 * (intact + own_vote) > voters {
+        } else if self.is_left_on() && survey.has_quorum(self.former.is_intact) {
             Some("the flag was left on, and the cluster has its quorum. Remove the flag")
         } else if finds(Found::Forcing) {
             Some("another member is starting with that flag too. Stop both, and force only one")

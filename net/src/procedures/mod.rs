@@ -13,6 +13,7 @@ mod forced_start;
 pub mod import;
 mod join_history;
 mod peer_route;
+mod peer_survey;
 mod peers;
 mod plan;
 mod rejoin;
@@ -33,6 +34,7 @@ pub use self::decision::{Decision, Newcomer, decide, founder, restored_id};
 pub use self::error::{CallError, Error};
 pub use self::forced_start::ForcedStart;
 pub use self::join_history::{find_history, join_history};
+pub use self::peer_survey::{Found, PeerSurvey};
 pub(crate) use self::peers::{
     APPLIED, CLUSTER, CODE, HISTORY, PARENT, PROOF, RESTORED, ROOT, STARTED, WITHDRAWN, hex,
     members_proof, rejoin_proof,

@@ -75,7 +75,9 @@ impl HttpAnswer {
         Some(Fork { id, index, revision: fields.next()?.parse().ok()? })
     }
 
-    pub(super) fn header(&self, name: &str) -> Option<&str> {
+    /// The value of the first header with this name, in any case.
+    #[must_use]
+    pub fn header(&self, name: &str) -> Option<&str> {
         let found = self.headers.iter().find(|(it, _)| it.eq_ignore_ascii_case(name));
         found.map(|(_, value)| value.as_str())
     }

@@ -242,6 +242,25 @@ fn a_member_whose_peer_url_was_updated_is_not_taken_for_a_copy() {
 }
 
 #[test]
+fn a_copy_at_the_address_of_another_member_is_refused_beside_a_quorum() {
+    if !has_etcd() {
+        return;
+    }
+    let mut cluster = etcd_cluster("takeover-other-address");
+    let [first, second, host] = &mut cluster.members[..] else { unreachable!() };
+    host.kill();
+    std::fs::remove_dir_all(&host.data_dir).expect("it is there");
+    copy(&second.data_dir, &host.data_dir);
+    force(host);
+    assert_refused(host, "most of the other voters still run");
+    put(first, "later");
+
+    second.kill();
+    force(host);
+    assert_eq!(value(host).as_deref(), Some("by etcd"));
+}
+
+#[test]
 fn empty_members_of_etcd_do_not_prevent_a_forced_takeover() {
     if !has_etcd() {
         return;

@@ -186,6 +186,17 @@ impl OperatorWorld {
         Ok(())
     }
 
+    /// Gives a machine the name of `original` and a copy of its disk.
+    pub(crate) fn provision_copy(&mut self, original: usize, at: usize) -> Verdict {
+        let listing = Listing::Copied(self.named(&self.wanted));
+        self.provision(at, self.fleet.machines[original].flags.name.clone(), listing)?;
+        self.fleet.copy_disk(original, at);
+        (self.services[at].id, self.services[at].history) =
+            (self.services[original].id, self.services[original].history);
+        self.ledger.copied(original, at);
+        Ok(())
+    }
+
     /// Starts a command and a machine, in either order.
     async fn in_any_order(&mut self, command: &Command, at: usize) -> Verdict {
         self.enable(at, 2 * SECOND);
@@ -278,13 +289,10 @@ impl OperatorWorld {
 
     /// Starts a copy of a member's disk at another address, sooner or later.
     async fn copy_disk(&mut self, original: usize) -> Verdict {
-        let Some(id) = self.services[original].id else { return Ok(()) };
-        let listing = Listing::Copied(self.named(&self.wanted));
-        self.provision(CLONE, self.fleet.machines[original].flags.name.clone(), listing)?;
-        self.fleet.copy_disk(original, CLONE);
-        (self.services[CLONE].id, self.services[CLONE].history) =
-            (Some(id), self.services[original].history);
-        self.ledger.copied(original, CLONE);
+        if self.services[original].id.is_none() {
+            return Ok(());
+        }
+        self.provision_copy(original, CLONE)?;
         self.pause(3 * SECOND).await?;
         self.enable(CLONE, 0);
         self.pause(5 * SECOND).await?;

@@ -29,6 +29,13 @@ impl Scenario {
         self.step(&format!("the disk of m{at} is reverted to its copy")).revert_disk(at, disk);
     }
 
+    /// Replaces the data directory of machine `to` with a copy of that of `from`. The machine stays stopped.
+    #[track_caller]
+    pub fn copy_to(&mut self, from: usize, to: usize) {
+        self.step(&format!("the disk of m{from} is copied to m{to}"));
+        self.run(async |world| world.provision_copy(from, to));
+    }
+
     /// What `snapshot save --salvage` exports from the newest state that the running member has set aside.
     #[must_use]
     pub fn set_aside_state(&self, at: usize) -> Option<State> {

@@ -129,6 +129,12 @@ impl Scenario {
         self.world.enable(at, 0);
     }
 
+    /// Restarts a machine with `--force-new-cluster`, which stays set.
+    pub fn force(&mut self, at: usize) {
+        self.set(at, Flag::ForceNewCluster(true));
+        self.restart(at);
+    }
+
     /// Kills the process, and deletes the data directory.
     #[track_caller]
     pub fn wipe(&mut self, at: usize) {

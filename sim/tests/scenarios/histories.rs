@@ -12,8 +12,7 @@ pub(crate) fn forced() -> Scenario {
     let mut s = Scenario::start(3);
     s.put(0, "key", "old");
     (0..3).for_each(|at| s.kill(at));
-    s.set(0, Flag::ForceNewCluster(true));
-    s.restart(0);
+    s.force(0);
     s.put(0, "key", "forced");
     s
 }
@@ -110,8 +109,7 @@ fn forced_and_interrupted(fault: fn(&mut Scenario, usize)) -> Scenario {
     s.put(0, "key", "old");
     (0..3).for_each(|at| s.kill(at));
     fault(&mut s, 0);
-    s.set(0, Flag::ForceNewCluster(true));
-    s.restart(0);
+    s.force(0);
     s.wait(seconds(5));
     (1..3).for_each(|at| s.restart(at));
     s.wait(seconds(10));
@@ -192,8 +190,7 @@ fn a_wiped_quorum_with_fewer_writes_pauses_only_while_it_hears_the_other_member(
 #[test]
 fn a_wiped_quorum_stays_paused_beside_the_forced_member_and_joins_it() {
     let mut s = wiped_quorum(true);
-    s.set(2, Flag::ForceNewCluster(true));
-    s.restart(2);
+    s.force(2);
     s.wait(seconds(15));
     s.expect(2, "key", "value");
     s.expect_unavailable(0);
@@ -224,8 +221,7 @@ fn lost_hosts_with_reset_clocks_yield() {
 fn a_site_that_was_given_up_yields_although_it_has_kept_writing() {
     let mut s = Scenario::start(3);
     s.isolate(0);
-    s.set(0, Flag::ForceNewCluster(true));
-    s.restart(0);
+    s.force(0);
     s.put(0, "key", "forced");
     s.wait(seconds(5));
     (0..5).for_each(|_| _ = s.put(1, "key", "given up"));
@@ -251,8 +247,7 @@ fn repeated_forced_starts_win_at_every_format_level() {
         let mut s = Scenario::new(1);
         (0..3).for_each(|at| s.set(at, Flag::Version(level)));
         s.start_all();
-        s.set(0, Flag::ForceNewCluster(true));
-        s.restart(0);
+        s.force(0);
         (1..3).for_each(|at| s.join(at));
         s.kill(0);
         (0..5).for_each(|_| _ = s.put(1, "key", "lost"));
@@ -334,8 +329,7 @@ fn a_forced_host_pauses_if_a_later_recovery_adds_it_without_a_wipe() {
     let mut s = forced();
     s.set(0, Flag::ForceNewCluster(false));
     s.kill(0);
-    s.set(1, Flag::ForceNewCluster(true));
-    s.restart(1);
+    s.force(1);
     s.put(1, "key", "cluster");
     s.wipe(2);
     s.join(2);
@@ -353,8 +347,7 @@ fn a_forced_host_pauses_if_it_adds_a_member_of_a_larger_recovery() {
     s.add_learner(1);
     s.wait(seconds(1));
     s.kill(0);
-    s.set(1, Flag::ForceNewCluster(true));
-    s.restart(1);
+    s.force(1);
     s.put(1, "key", "cluster");
     s.wipe(2);
     s.join(2);
@@ -377,8 +370,7 @@ fn two_recoveries(smaller_adds: bool) -> Scenario {
         s.wait(seconds(1));
     }
     [0, 3, 4].into_iter().for_each(|at| s.kill(at));
-    s.set(1, Flag::ForceNewCluster(true));
-    s.restart(1);
+    s.force(1);
     (0..3).for_each(|_| _ = s.put(1, "key", "larger"));
     (5..7).for_each(|at| s.join(at));
     if !smaller_adds {
@@ -426,12 +418,18 @@ pub(crate) fn peer_url(at: usize) -> String {
     format!("http://10.0.0.{at}:2380")
 }
 
-/// Gives a member the peer URLs of these machines.
-fn set_peer_urls(s: &mut Scenario, at: usize, machines: &[usize]) {
-    let id = s.replica(at).expect("it runs").id().0;
+/// The ID under which the member on machine `by` lists machine `at`.
+pub(crate) fn listed_id(s: &Scenario, by: usize, at: usize) -> u64 {
+    let mut members = s.replica(by).expect("it runs").membership().members.values();
+    members.find(|it| it.peer_urls == [peer_url(at)]).expect("it is listed").id.0
+}
+
+/// Asks the member `via` to give the member on `at` the peer URLs of these machines.
+pub(crate) fn set_peer_urls(s: &mut Scenario, via: usize, at: usize, machines: &[usize]) {
+    let id = listed_id(s, via, at);
     let peer_urls = machines.iter().copied().map(peer_url).collect();
     let update = MemberUpdateRequest { id, peer_urls };
-    s.call::<()>(at, "etcdserverpb.Cluster/MemberUpdate", &update).expect("it is updated");
+    s.call::<()>(via, "etcdserverpb.Cluster/MemberUpdate", &update).expect("it is updated");
     s.wait(seconds(10));
 }
 
@@ -440,10 +438,9 @@ fn a_forced_member_is_found_at_the_last_of_many_peer_urls() {
     let mut s = Scenario::start(2);
     s.join(7);
     s.put(7, "key", "old");
-    set_peer_urls(&mut s, 7, &[3, 4, 5, 6, 7]);
+    set_peer_urls(&mut s, 7, 7, &[3, 4, 5, 6, 7]);
     [0, 1, 7].into_iter().for_each(|at| s.kill(at));
-    s.set(7, Flag::ForceNewCluster(true));
-    s.restart(7);
+    s.force(7);
     s.put(7, "key", "forced");
     (0..2).for_each(|at| s.restart(at));
     s.wait(seconds(30));
@@ -455,7 +452,7 @@ fn a_wiped_member_stays_paused_although_its_other_peer_urls_time_out() {
     let mut s = Scenario::start(1);
     (1..3).for_each(|at| s.join(at));
     s.put(0, "key", "value");
-    set_peer_urls(&mut s, 0, &[0, 3, 4, 5, 6, 7]);
+    set_peer_urls(&mut s, 0, 0, &[0, 3, 4, 5, 6, 7]);
     (3..8).for_each(|at| s.isolate(at));
     s.wipe(0);
     s.restart(0);

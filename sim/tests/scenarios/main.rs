@@ -5,6 +5,7 @@
 mod backups;
 mod failover;
 mod faults;
+mod force_flag;
 mod histories;
 mod membership;
 mod neighbors;

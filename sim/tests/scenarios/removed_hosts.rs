@@ -2,16 +2,10 @@
 //! membership change.
 
 use quorra_net::proto::{MemberPromoteRequest, MemberRemoveRequest};
-use quorra_sim::scenario::{Flag, Scenario};
+use quorra_sim::scenario::Scenario;
 
-use crate::histories::{force_once, peer_url};
+use crate::histories::{force_once, listed_id};
 use crate::seconds;
-
-/// The ID under which the member on machine `by` lists machine `at`.
-fn listed_id(s: &Scenario, by: usize, at: usize) -> u64 {
-    let mut members = s.replica(by).expect("it runs").membership().members.values();
-    members.find(|it| it.peer_urls == [peer_url(at)]).expect("it is listed").id.0
-}
 
 #[test]
 fn a_power_cut_after_a_removal_does_not_let_the_removed_host_stop_the_cluster() {
@@ -42,8 +36,7 @@ fn removed_while_stopped() -> Scenario {
 
 fn force_removed_host(s: &mut Scenario) {
     s.isolate(2);
-    s.set(2, Flag::ForceNewCluster(true));
-    s.restart(2);
+    s.force(2);
     s.put(2, "key", "forced");
     s.heal();
 }
@@ -112,8 +105,7 @@ fn a_cluster_only_pauses_for_a_leftover_that_has_lost_its_forced_member() {
         s.until("m1 votes", |s| s.votes(1));
         if is_forced_again {
             s.kill(2);
-            s.set(1, Flag::ForceNewCluster(true));
-            s.restart(1);
+            s.force(1);
         } else {
             let id = s.replica(2).expect("it runs").id().0;
             _ = s.send(1, "etcdserverpb.Cluster/MemberRemove", &MemberRemoveRequest { id });
@@ -151,8 +143,7 @@ fn a_peer_that_missed_the_addition_of_the_forced_member_prevents_no_rejoin() {
     s.join(3);
     s.put(1, "key", "old");
     (1..4).for_each(|at| s.kill(at));
-    s.set(3, Flag::ForceNewCluster(true));
-    s.restart(3);
+    s.force(3);
     s.put(3, "key", "forced");
     s.restart(1);
     s.wait(seconds(10));
@@ -237,8 +228,7 @@ fn a_removal_that_is_committed_after_the_verdict_does_not_end_it() {
     s.wait(seconds(1) / 2);
     [leader, other].into_iter().for_each(|at| s.kill(at));
     s.heal_disk(other);
-    s.set(forced, Flag::ForceNewCluster(true));
-    s.restart(forced);
+    s.force(forced);
     s.put(forced, "key", "forced");
     [leader, other].into_iter().for_each(|at| s.restart(at));
     s.until("the removal is applied", |s| {

@@ -30,8 +30,7 @@ fn forcing_removed_member() -> Scenario {
     s.wait(seconds(3));
     assert!(s.replica(1).is_none(), "it has exited");
     (0..3).for_each(|at| s.kill(at));
-    s.set(1, Flag::ForceNewCluster(true));
-    s.restart(1);
+    s.force(1);
     s
 }
 
@@ -44,8 +43,7 @@ fn an_interrupted_forced_start_takes_full_effect_or_none() {
             s.restart(1);
             s.until("m1 runs", |s| s.replica(1).is_some());
             if s.replica(1).is_some_and(|it| it.membership().members.len() == 3) {
-                s.set(1, Flag::ForceNewCluster(true));
-                s.restart(1);
+                s.force(1);
             }
             s.expect(1, "key", "value");
         });

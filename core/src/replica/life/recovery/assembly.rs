@@ -106,13 +106,13 @@ impl Recovery {
         let is_anew = wal.mark().record == 0 && applied.index > Index(0);
         let is_forced = first.is_none() && self.alone;
         if is_forced {
-            let term = hard_state.later(self.rescued).term.next();
+            let (term, committed) = (hard_state.later(self.rescued).term.next(), applied.index);
             for entry in uncommitted.drain(..).take_while(|it| alone::keeps(it, identity.member)) {
                 apply_fully(&mut state, &entry)?;
                 applied = Position { term: entry.term, index: entry.index };
                 recent.push(entry);
             }
-            self.former = Some(Former::of(&state, identity.member, false));
+            self.former = Some(Former::of(&state, identity.member, committed, false));
             let batch =
                 alone::batch(&state, identity.member, term, applied.index, self.options.seed)?;
             first = Some(LogBatch { reset: is_anew.then_some(applied), ..batch });

@@ -11,6 +11,7 @@ use super::{Options, Recovery, RecoveryStep};
 use crate::disk::DiskRead;
 use crate::history::HistoryId;
 use crate::identity::MemberId;
+use crate::raft::Index;
 use crate::store::State;
 use crate::store::membership::Membership;
 use crate::time::Now;
@@ -24,6 +25,8 @@ pub struct Former {
     pub member: MemberId,
     /// The members at the end of its log.
     pub membership: Membership,
+    /// The index up to which its log is known to be committed.
+    pub committed: Index,
     /// Its history, if it has one.
     pub history: Option<HistoryId>,
     /// The history in which the cluster key (the secret that authenticates members) was generated. A forced
@@ -34,10 +37,10 @@ pub struct Former {
 }
 
 impl Former {
-    pub(super) fn of(state: &State, member: MemberId, is_intact: bool) -> Self {
+    pub(super) fn of(state: &State, member: MemberId, committed: Index, is_intact: bool) -> Self {
         let history = state.history().map(|it| it.id);
         let root = state.cluster_key().map(HistoryId::of_key);
-        Self { member, membership: state.membership().clone(), history, root, is_intact }
+        Self { member, membership: state.membership().clone(), committed, history, root, is_intact }
     }
 
     /// Runs the member's recovery without writing anything. None if even a forced start would fail on these
@@ -59,10 +62,10 @@ impl Former {
                     RecoveryStep::Failed(_) => return None,
                 }
             };
-            let member = replica.id();
-            recovery
-                .former
-                .or_else(|| Some(Self::of(&replica.into_final_state().ok()?.0, member, true)))
+            let (member, committed) = (replica.id(), replica.status().applied_index);
+            recovery.former.or_else(|| {
+                Some(Self::of(&replica.into_final_state().ok()?.0, member, committed, true))
+            })
         })
     }
 }

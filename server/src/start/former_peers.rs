@@ -4,9 +4,7 @@
 //! [`ForcedStart`](quorra_net::procedures::ForcedStart) does the same for Quorra's own data. It cannot do so
 //! here, because the converted data no longer lists those members.
 
-mod survey;
-
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -14,10 +12,9 @@ use std::time::Duration;
 use quorra_core::identity::{ClusterId, MemberId};
 use quorra_core::store::membership::Member;
 use quorra_net::host::Listener;
-use quorra_net::procedures::{Answer, HttpAnswer, Running};
+use quorra_net::procedures::{Answer, Found, HttpAnswer, PeerSurvey, Running};
 use serde_json::Value;
 
-use self::survey::{Contact, Found, Survey, Voters};
 use crate::bootstrap::replacement::ask_peers;
 use crate::flags::Config;
 use crate::reactor::network::MemberTls;
@@ -36,8 +33,6 @@ const TAKEOVER: &str = "X-Quorra-Takeover";
 const CONTESTED: &str = "takeover-contested";
 /// The revision of a v3 store before its first write.
 const EMPTY_REVISION: i64 = 1;
-/// How many voters are contacted besides those that this member lists. Each request needs a thread.
-const NEW_VOTERS_MAX: usize = 64;
 const TIMEOUT_MIN: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -58,6 +53,50 @@ pub(crate) enum Conflict {
          --wal-dir away, run \"quorractl member add\", and start with the settings that it prints"
     )]
     Contested { reason: String, marker: String },
+}
+
+/// What the former peers have responded.
+struct Responses {
+    survey: PeerSurvey,
+    /// Why each of these URLs has not responded.
+    errors: BTreeMap<String, String>,
+    /// The URLs of members that have lost their data and were bootstrapped again, which gave them this cluster's
+    /// ID.
+    bootstrapped: Vec<String>,
+    /// The URLs of etcd members that continue the cluster without this member.
+    detached: Vec<String>,
+}
+
+impl Responses {
+    /// Describes the peers that continue the cluster without this member.
+    fn continuation(&self) -> Option<String> {
+        if let Some(urls) = self.survey.urls(&[Found::Successor, Found::Forcing]) {
+            return Some(format!("--force-new-cluster was also used at {urls}"));
+        }
+        let urls = self.detached.join(", ");
+        (!urls.is_empty())
+            .then(|| format!("the etcd at {urls} continues this cluster without this member"))
+    }
+
+    /// Warns of the members that do not prevent the takeover, but may serve clients beside it.
+    fn warnings(&self) -> Vec<String> {
+        let unreachable = self.survey.unreachable().into_iter().map(|urls| {
+            let reason = urls.iter().find_map(|it| self.errors.get(it));
+            format!(
+                "--force-new-cluster removes the member at {}, which cannot be checked ({}). If it is \
+                 running, stop it",
+                urls.join(", "),
+                reason.map_or("there are too many members", String::as_str)
+            )
+        });
+        let bootstrapped = self.bootstrapped.iter().map(|url| {
+            format!(
+                "the member at {url} was bootstrapped again without this cluster's data, and is a \
+                 separate cluster. Stop it, so that no client uses it"
+            )
+        });
+        unreachable.chain(bootstrapped).collect()
+    }
 }
 
 /// The members that a takeover would remove.
@@ -131,18 +170,13 @@ impl<'a> FormerPeers<'a> {
 
     /// Returns warnings about the other members, if they permit the takeover.
     fn check(&self) -> Result<Vec<String>, Conflict> {
-        let others = self.survey();
-        // A copy of the data at another address may always be forced, because its former peers never reach it.
-        if !self.is_at_own_address(&others) {
-            return Ok(Vec::from_iter(others.serving().map(|urls| {
-                format!(
-                    "this member is at a peer URL that its cluster does not list, so it becomes a \
-                     separate cluster. The original one still runs at {urls}"
-                )
-            })));
+        let responses = self.contact_all();
+        let survey = &responses.survey;
+        if !survey.is_at_listed_url() {
+            return Ok(Vec::from_iter(survey.copy_warning()));
         }
         let contested = |reason| Conflict::Contested { reason, marker: shell_word(&self.marker) };
-        if let Some(reason) = others.continuation(&self.known) {
+        if let Some(reason) = responses.continuation() {
             if let Err(error) = write(&self.marker, "") {
                 log::warn!("cannot record the refusal: {error}");
             }
@@ -151,90 +185,84 @@ impl<'a> FormerPeers<'a> {
             let reason = "an earlier start found that another member was forced too, or continued \
                           without this one";
             Err(contested(reason.into()))
-        } else if let Some(urls) = others.running_majority() {
-            Err(Conflict::Running(urls))
+        } else if survey.has_running_majority() {
+            Err(Conflict::Running(survey.urls(&[Found::Intact]).unwrap_or_default()))
         } else {
-            Ok(others.0.iter().filter_map(warning).collect())
+            Ok(responses.warnings())
         }
     }
 
-    /// What runs at the peer URLs of the other members, and at those of the voters that only they list.
-    fn survey(&self) -> Survey {
-        let members = self.others.iter().map(|it| (it.id, it.peer_urls.clone()));
-        let mut survey = Survey(self.contact(members));
-        let more = self.contact(survey.uncontacted().into_iter().take(NEW_VOTERS_MAX));
-        survey.0.extend(more);
-        survey
-    }
-
-    /// Whether this process runs at one of the member's peer URLs. They may have been updated while the member
-    /// was down, so those in its peers' lists count too.
-    fn is_at_own_address(&self, others: &Survey) -> bool {
+    fn contact_all(&self) -> Responses {
+        let stored = self.others.iter().chain([&self.own]).cloned().collect();
         let advertised = urls::strings(&self.config.advertise_peer_urls);
-        let listed = BTreeSet::from_iter(self.own.peer_urls.iter().chain(others.own_urls()));
-        let results = self.contact(listed.into_iter().map(|it| (self.own.id, vec![it.clone()])));
-        // Not every network lets a host reach its own public address.
-        let is_unreachable = |it: &Contact| {
-            matches!(it.found, Found::Nothing(_)) && advertised.contains(&it.urls[0])
+        let mut responses = Responses {
+            survey: PeerSurvey::new(self.own.id, stored, advertised),
+            errors: BTreeMap::new(),
+            bootstrapped: Vec::new(),
+            detached: Vec::new(),
         };
-        match results.iter().map(|it| &it.found).max() {
-            Some(Found::Nothing(_) | Found::Other) => results.iter().any(is_unreachable),
-            found => found == Some(&Found::ThisProcess),
-        }
-    }
-
-    fn contact(&self, members: impl Iterator<Item = (MemberId, Vec<String>)>) -> Vec<Contact> {
-        let members = Vec::from_iter(members);
-        let urls = Vec::from_iter(members.iter().flat_map(|(_, urls)| urls.iter().cloned()));
         let request = Request { method: "GET", path: "/members", content_type: "", body: b"" };
-        let results = self.send(&urls, &request);
-        let mut results = urls.iter().zip(&results).map(|(url, it)| self.classify(url, it));
-        let contact = |(id, urls): (MemberId, Vec<String>)| {
-            let found = results.by_ref().take(urls.len()).max().unwrap_or(Found::Other);
-            Contact { id, urls, found }
-        };
-        members.into_iter().map(contact).collect()
+        while let Some(urls) = responses.survey.uncontacted() {
+            for (url, result) in urls.iter().zip(self.send(&urls, &request)) {
+                let (found, list) = self.classify(url, &result, &mut responses);
+                responses.survey.record(url.clone(), found, list);
+            }
+        }
+        responses
     }
 
     fn send(&self, urls: &[String], request: &Request<'_>) -> Vec<Result<HttpAnswer, String>> {
         ask_peers(urls, request, self.config.local_address, self.tls.dialing.as_ref(), self.timeout)
     }
 
-    fn classify(&self, url: &str, result: &Result<HttpAnswer, String>) -> Found {
+    /// What runs at this URL, and its member list if it has this cluster's data. Adds the details to `responses`.
+    fn classify(
+        &self,
+        url: &str,
+        result: &Result<HttpAnswer, String>,
+        responses: &mut Responses,
+    ) -> (Found, Option<Running>) {
         let answer = match result {
             Ok(answer) => answer,
-            Err(reason) => return Found::Nothing(reason.clone()),
-        };
-        let header = answer.headers.iter().find(|(name, _)| name.eq_ignore_ascii_case(TAKEOVER));
-        match (header.and_then(|(_, value)| value.split_once('/')), Answer::read(result)) {
-            (Some((_, nonce)), _) if nonce == self.nonce.to_string() => Found::ThisProcess,
-            (Some((cluster, _)), _) if cluster == self.cluster.to_string() => Found::Rival,
-            (_, Answer::Member(running))
-                if running.cluster == self.cluster && !running.is_withdrawn =>
-            {
-                self.classify_member(url, &running)
+            Err(reason) => {
+                responses.errors.insert(url.to_owned(), reason.clone());
+                return (Found::Nothing, None);
             }
-            _ => Found::Other,
+        };
+        let takeover = answer.header(TAKEOVER).and_then(|it| it.split_once('/'));
+        let running = match (takeover, Answer::read(result)) {
+            (Some((_, nonce)), _) if nonce == self.nonce.to_string() => {
+                return (Found::ThisProcess, None);
+            }
+            (Some((cluster, _)), _) if cluster == self.cluster.to_string() => {
+                return (Found::Forcing, None);
+            }
+            (_, Answer::Member(it)) if it.cluster == self.cluster && !it.is_withdrawn => it,
+            _ => return (Found::Other, None),
+        };
+        if !self.has_data(url, &running) {
+            responses.bootstrapped.push(url.to_owned());
+            return (Found::Other, None);
         }
+        if running.members.iter().all(|it| it.id != self.own.id) {
+            if !is_etcd(&running) {
+                return (Found::Successor, Some(running));
+            }
+            if has_continued(&running.members, &self.known) {
+                responses.detached.push(url.to_owned());
+            }
+        }
+        (Found::Intact, Some(running))
     }
 
     /// Empty members that were bootstrapped with the old flags have this cluster's ID too, and do not count.
     /// This member has never published its client URLs to them. Quorra also reports whether it began with
     /// data. etcd does not, so it counts unless it is still empty.
-    fn classify_member(&self, url: &str, running: &Running) -> Found {
-        let own = running.members.iter().find(|it| it.id == self.own.id);
-        let is_etcd = running.applied.is_none();
-        let has_data = own.is_some_and(|it| !it.client_urls.is_empty())
+    fn has_data(&self, url: &str, running: &Running) -> bool {
+        running.members.iter().any(|it| it.id == self.own.id && !it.client_urls.is_empty())
             || running.was_restored
-            || is_etcd && !(self.has_v3_writes && self.revision_at(url) == Some(EMPTY_REVISION));
-        let voters = running.members.iter().filter(|it| !it.is_learner && it.id != self.own.id);
-        let voters = Voters::from_iter(voters.map(|it| (it.id, it.peer_urls.clone())));
-        match own {
-            _ if !has_data => Found::Bootstrapped,
-            Some(own) => Found::Peer { voters, own_urls: own.peer_urls.clone() },
-            None if is_etcd => Found::Detached(voters),
-            None => Found::Successor,
-        }
+            || is_etcd(running)
+                && !(self.has_v3_writes && self.revision_at(url) == Some(EMPTY_REVISION))
     }
 
     /// The revision of the etcd at this peer URL, from the request that etcd's corruption check sends. It asks
@@ -247,18 +275,38 @@ impl<'a> FormerPeers<'a> {
     }
 }
 
-/// The warning about a member that does not prevent the takeover, but may serve clients beside it.
-fn warning(contact: &Contact) -> Option<String> {
-    let urls = contact.urls.join(", ");
-    match &contact.found {
-        Found::Nothing(reason) => Some(format!(
-            "--force-new-cluster removes the member at {urls}, which cannot be checked ({reason}). If \
-             it is running, stop it"
-        )),
-        Found::Bootstrapped => Some(format!(
-            "the member at {urls} was bootstrapped again without this cluster's data, and is a \
-             separate cluster. Stop it, so that no client uses it"
-        )),
-        _ => None,
+fn is_etcd(running: &Running) -> bool {
+    running.applied.is_none()
+}
+
+/// Whether the list of an etcd, which lacks this member, shows that the cluster has continued without it. A
+/// forced etcd lists only itself and the voters that were added since. With any other list, that etcd may only
+/// have missed the addition of this member. `known` is [`FormerPeers::known`].
+fn has_continued(members: &[Member], known: &BTreeSet<MemberId>) -> bool {
+    let mut voters = members.iter().filter(|it| !it.is_learner);
+    voters.clone().count() == 1 || voters.any(|it| !known.contains(&it.id))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_etcd_that_has_only_missed_this_member_has_not_continued_without_it() {
+        let known = BTreeSet::from([1, 2, 3].map(MemberId));
+        let continued = |ids: &[u64]| {
+            let voter = |id: &u64| Member {
+                id: MemberId(*id),
+                name: String::new(),
+                peer_urls: Vec::new(),
+                client_urls: Vec::new(),
+                is_learner: false,
+            };
+            has_continued(&Vec::from_iter(ids.iter().map(voter)), &known)
+        };
+        assert!(continued(&[1]));
+        assert!(continued(&[1, 4]), "this member never knew voter 4");
+        assert!(!continued(&[1, 2]));
+        assert!(!continued(&[1, 2, 3]));
     }
 }
