@@ -13,7 +13,7 @@ use quorra_core::replica::Former;
 
 use super::peers::{HISTORY, ROOT, has_published};
 use super::rejoin::PAUSE;
-use super::{Answer, Environment, Found, HttpAnswer, Level, PeerSurvey, Running};
+use super::{Answer, Environment, Found, HttpAnswer, Level, PeerSurvey};
 use crate::arbitration::Record;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -28,7 +28,8 @@ const STARTING: &str = "X-Quorra-Starting";
 pub struct ForcedStart {
     former: Former,
     record: Record,
-    advertised: Vec<String>,
+    /// Before any request.
+    survey: PeerSurvey,
     nonce: String,
 }
 
@@ -36,7 +37,10 @@ impl ForcedStart {
     /// `advertised` is `--initial-advertise-peer-urls`, and `nonce` is random.
     #[must_use]
     pub fn new(former: Former, record: Record, advertised: Vec<String>, nonce: u64) -> Self {
-        Self { former, record, advertised, nonce: format!("{nonce:x}") }
+        let stored = former.membership.members.values().cloned().collect();
+        let survey =
+            PeerSurvey::new(former.member, stored, advertised).with_committed(former.committed);
+        Self { former, record, survey, nonce: format!("{nonce:x}") }
     }
 
     /// The response to `GET /members` while the member decides. It lets the member recognize its own address,
@@ -46,18 +50,14 @@ impl ForcedStart {
         let history =
             self.former.history.filter(|_| self.former.is_intact && !self.record.has_yielded());
         let history = history.map(|id| format!("{HISTORY}: {id}\r\n")).unwrap_or_default();
-        format!(
-            "HTTP/1.1 503 Service Unavailable\r\n{STARTING}: {}\r\n{history}Content-Length: 0\r\n\
-             Connection: close\r\n\r\n",
-            self.nonce
-        )
+        self.survey.response(&format!("{STARTING}: {}\r\n{history}", self.nonce))
     }
 
     /// Asks the former peers. False if the member must start as if it did not have the flag.
     pub async fn may_force(&self, environment: &impl Environment) -> bool {
         let (began, mut is_logged) = (environment.now(), false);
         loop {
-            let survey = self.survey(environment).await;
+            let survey = self.ask(environment).await;
             if !survey.is_at_listed_url() {
                 if let Some(text) = survey.copy_warning() {
                     environment.log(Level::Warning, &text);
@@ -91,36 +91,30 @@ impl ForcedStart {
         recorded.unwrap_or(self.former.history != self.former.root)
     }
 
-    async fn survey(&self, environment: &impl Environment) -> PeerSurvey {
-        let stored = self.former.membership.members.values().cloned().collect();
-        let mut survey = PeerSurvey::new(self.former.member, stored, self.advertised.clone())
-            .with_committed(self.former.committed);
+    async fn ask(&self, environment: &impl Environment) -> PeerSurvey {
+        let mut survey = self.survey.clone();
         while let Some(urls) = survey.uncontacted() {
             let results = environment.ask_peers(&urls, "GET", "/members", TIMEOUT).await;
-            for (url, result) in urls.into_iter().zip(results) {
-                let (list, answer) = (Answer::read(&result).running().cloned(), result.ok());
-                let history = answer.as_ref().and_then(|it| it.history(HISTORY));
-                let found = answer.map_or(Found::Nothing, |it| self.classify(&it, list.as_ref()));
-                // A member that has paused or yielded gives no vote, but its list shows who else to contact.
-                let is_related =
-                    found != Found::Other || history.is_some() && history == self.former.history;
-                survey.record(url, found, list.filter(|_| is_related));
+            for (url, result) in urls.into_iter().zip(&results) {
+                survey.record(url, self.classify(result), result);
             }
         }
         survey
     }
 
-    fn classify(&self, answer: &HttpAnswer, list: Option<&Running>) -> Found {
-        let (history, former) = (answer.history(HISTORY), &self.former);
-        let is_intact = match (answer.header(STARTING), list) {
+    fn classify(&self, result: &Result<HttpAnswer, String>) -> Found {
+        let (Ok(answer), former) = (result, &self.former) else { return Found::Nothing };
+        let (history, list) = (answer.history(HISTORY), Answer::read(result));
+        let has_our_history = history.is_some() && history == former.history;
+        let is_intact = match (answer.header(STARTING), list.running()) {
             (Some(nonce), _) if nonce == self.nonce => return Found::ThisProcess,
             _ if history.is_some_and(|it| self.record.has_yielded_to(it)) => {
                 return Found::Successor;
             }
-            (_, Some(running)) if running.is_withdrawn => false,
-            (Some(_), _) if history.is_some() && history == former.history => {
-                return Found::Forcing;
+            (_, Some(running)) if running.is_withdrawn => {
+                return if has_our_history { Found::Withdrawn } else { Found::Other };
             }
+            (Some(_), _) if has_our_history => return Found::Forcing,
             (_, Some(running)) if history.is_some() && history != former.history => {
                 let is_forced = answer.history(ROOT) == former.root && history != former.root;
                 let is_restored =

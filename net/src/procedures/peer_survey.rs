@@ -11,8 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorra_core::identity::MemberId;
 use quorra_core::raft::Index;
 use quorra_core::store::membership::Member;
+use serde_json::{Value, json};
 
-use super::Running;
+use super::peers::member;
+use super::{Answer, HttpAnswer, Running};
 
 /// How many URLs are contacted besides the stored ones. In the server, each request needs a thread.
 const NEW_URLS_MAX: usize = 128;
@@ -25,6 +27,8 @@ pub enum Found {
     Nothing,
     /// A process without intact data of this cluster.
     Other,
+    /// A member of this cluster that has paused or yielded. Its list still shows who else to contact.
+    Withdrawn,
     /// A member that was forced or restored, and has taken this cluster's place.
     Successor,
     /// A member with intact data of this cluster.
@@ -47,8 +51,9 @@ pub struct PeerSurvey {
     /// The peers' lists, except those that are known to be out of date. etcd and versions before 0.3.0 do not
     /// report their applied index, so their lists always stay.
     reported: Vec<Running>,
-    /// The members that successors list. They count in no quorum.
-    successors: Vec<Member>,
+    /// The members that are listed by successors, and by peers that also have the flag. These lists count in no
+    /// quorum.
+    also_listed: Vec<Member>,
     found: BTreeMap<String, Found>,
 }
 
@@ -65,13 +70,26 @@ impl PeerSurvey {
     /// `stored` is the member list in the data of `own`, and `advertised` is `--initial-advertise-peer-urls`.
     #[must_use]
     pub fn new(own: MemberId, stored: Vec<Member>, advertised: Vec<String>) -> Self {
-        let (reported, successors, found) = Default::default();
-        Self { own, advertised, stored, committed: 0, reported, successors, found }
+        let (reported, also_listed, found) = Default::default();
+        Self { own, advertised, stored, committed: 0, reported, also_listed, found }
     }
 
     /// The stored list has every change up to this index.
     pub(super) fn with_committed(self, index: Index) -> Self {
         Self { committed: index.0, ..self }
+    }
+
+    /// The response to `GET /members` while this member decides. Each of `headers` ends with CRLF. The body has
+    /// the stored list, from which a peer that also has the flag learns of an update of its own URL.
+    #[must_use]
+    pub fn response(&self, headers: &str) -> String {
+        let members = self.stored.iter().map(|it| json!({"id": it.id.0, "peerURLs": it.peer_urls}));
+        let body = json!({"members": Vec::from_iter(members)}).to_string();
+        format!(
+            "HTTP/1.1 503 Service Unavailable\r\n{headers}Content-Length: {}\r\n\
+             Connection: close\r\n\r\n{body}",
+            body.len()
+        )
     }
 
     /// The URLs to contact next, if there are any.
@@ -84,17 +102,23 @@ impl PeerSurvey {
         (!urls.is_empty()).then_some(urls)
     }
 
-    /// Records a response. `list` is the sender's member list, if the sender belongs to this cluster or is a
-    /// successor.
-    pub fn record(&mut self, url: String, found: Found, list: Option<Running>) {
+    /// Records the result of `GET /members` at this URL, and what the caller has recognized in it.
+    pub fn record(&mut self, url: String, found: Found, result: &Result<HttpAnswer, String>) {
         self.found.insert(url, found);
-        let Some(list) = list else { return };
-        if found == Found::Successor {
-            self.successors.extend(list.members);
-        } else {
-            self.committed = self.committed.max(list.applied.unwrap_or(0));
-            self.reported.push(list);
-            self.reported.retain(|it| it.applied.is_none_or(|index| index == self.committed));
+        match (found, Answer::read(result), result) {
+            (Found::Intact | Found::Withdrawn, Answer::Member(list), _) => {
+                self.committed = self.committed.max(list.applied.unwrap_or(0));
+                self.reported.push(list);
+                self.reported.retain(|it| it.applied.is_none_or(|index| index == self.committed));
+            }
+            (Found::Successor, Answer::Member(list), _) => self.also_listed.extend(list.members),
+            // Versions before 0.5.0 send no body.
+            (Found::Forcing, _, Ok(answer)) => {
+                let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+                let members = body["members"].as_array().into_iter().flatten();
+                self.also_listed.extend(members.filter_map(member));
+            }
+            _ => {}
         }
     }
 
@@ -113,7 +137,7 @@ impl PeerSurvey {
         let urls = self.urls(&[Found::Successor, Found::Intact, Found::Forcing])?;
         Some(format!(
             "this member is at a peer URL that its cluster does not list, so it becomes a separate \
-             cluster. The original one still runs at {urls}"
+             cluster. Never give this URL to a member of the original one, which still runs at {urls}"
         ))
     }
 
@@ -152,7 +176,7 @@ impl PeerSurvey {
     }
 
     fn listed_by_others(&self) -> impl Iterator<Item = &Member> {
-        self.reported.iter().flat_map(|it| &it.members).chain(&self.successors)
+        self.reported.iter().flat_map(|it| &it.members).chain(&self.also_listed)
     }
 
     fn found_at(&self, member: &Member) -> Found {
@@ -187,10 +211,9 @@ impl PeerSurvey {
 
 #[cfg(test)]
 mod tests {
-    use quorra_core::identity::ClusterId;
-
-    use super::Found::{Intact, Nothing, Other, Successor, ThisProcess};
+    use super::Found::{Forcing, Intact, Nothing, Other, Successor, ThisProcess};
     use super::*;
+    use crate::procedures::{APPLIED, CLUSTER};
 
     /// A member with the ID `name`, in lower case, and these peer URLs. It is a learner if `name` is in upper
     /// case.
@@ -209,10 +232,14 @@ mod tests {
         names.chars().map(|it| member(it, &it.to_lowercase().to_string())).collect()
     }
 
-    type Response = (char, Found, Option<Running>);
+    type Response = (char, Found, Option<HttpAnswer>);
 
     fn peer(url: char, members: Vec<Member>, applied: Option<u64>) -> Response {
-        (url, Intact, Some(Running { applied, ..Running::new(ClusterId(1), members) }))
+        let listed = |it: Member| json!({"id": it.id.0, "peerURLs": it.peer_urls, "isLearner": it.is_learner});
+        let body = Value::from_iter(members.into_iter().map(listed)).to_string().into();
+        let mut headers = vec![(CLUSTER.into(), "1".into())];
+        headers.extend(applied.map(|it| (APPLIED.into(), it.to_string())));
+        (url, Intact, Some(HttpAnswer { status: 200, headers, body }))
     }
 
     /// The completed survey of member `a`. Nothing responds at the URLs that `responses` lacks. Its log is
@@ -223,8 +250,8 @@ mod tests {
         while let Some(urls) = survey.uncontacted() {
             for url in urls {
                 let response = responses.iter().find(|it| it.0.to_string() == url).cloned();
-                let (_, found, list) = response.unwrap_or((' ', Nothing, None));
-                survey.record(url, found, list);
+                let (_, found, answer) = response.unwrap_or((' ', Nothing, None));
+                survey.record(url, found, &answer.ok_or_else(String::new));
             }
         }
         survey
@@ -297,6 +324,15 @@ mod tests {
         let responses = [('b', Successor, list), ('x', Intact, None), ('y', Intact, None)];
         assert!(!survey(members("abc"), 'a', &responses).has_running_majority());
         assert!(survey(members("abc"), 'x', &responses[..1]).is_at_listed_url());
+    }
+
+    #[test]
+    fn a_peer_that_also_has_the_flag_reports_an_updated_url() {
+        let stored = vec![member('a', "x"), member('b', "b")];
+        let response = PeerSurvey::new(MemberId('b'.into()), stored, Vec::new()).response("");
+        let forcing = ('b', Forcing, HttpAnswer::parse(response.as_bytes()));
+        assert!(survey(members("ab"), 'x', &[forcing]).is_at_listed_url());
+        assert!(!survey(members("ab"), 'x', &[('b', Forcing, None)]).is_at_listed_url());
     }
 
     #[test]

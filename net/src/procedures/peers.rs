@@ -226,7 +226,7 @@ impl fmt::Display for Running {
     }
 }
 
-fn member(value: &Value) -> Option<Member> {
+pub(super) fn member(value: &Value) -> Option<Member> {
     let texts = |key: &str| -> Option<Vec<String>> {
         let Some(Value::Array(items)) = value.get(key) else { return Some(Vec::new()) };
         items.iter().map(|item| item.as_str().map(str::to_string)).collect()

@@ -104,9 +104,11 @@ pub(super) struct FormerPeers<'a> {
     config: &'a Config,
     tls: &'a MemberTls,
     cluster: ClusterId,
-    own: Member,
+    own: MemberId,
     has_v3_writes: bool,
-    others: Vec<Member>,
+    is_alone: bool,
+    /// Before any request.
+    survey: PeerSurvey,
     /// The other members, and those that were removed earlier.
     known: BTreeSet<MemberId>,
     marker: PathBuf,
@@ -126,13 +128,16 @@ impl<'a> FormerPeers<'a> {
     ) -> io::Result<Self> {
         let bootstrap = takeover.bootstrap();
         let own = bootstrap.members.iter().find(|it| it.id == bootstrap.member);
+        let own = own.expect("a removed member's data is refused");
+        let stored = takeover.left_behind().iter().chain([own]).cloned().collect();
         Ok(Self {
             config,
             tls,
             cluster: bootstrap.cluster,
-            own: own.expect("a removed member's data is refused").clone(),
+            own: own.id,
             has_v3_writes: takeover.revision() > EMPTY_REVISION,
-            others: takeover.left_behind().to_vec(),
+            is_alone: takeover.left_behind().is_empty(),
+            survey: PeerSurvey::new(own.id, stored, urls::strings(&config.advertise_peer_urls)),
             known: takeover.removed().clone(),
             marker: directory.target().member.join(CONTESTED),
             nonce: Entropy::open()?.seed()?,
@@ -147,14 +152,11 @@ impl<'a> FormerPeers<'a> {
         listeners: &mut [Listening],
         install: impl FnOnce() -> Result<(), E>,
     ) -> Result<(), E> {
-        if self.others.is_empty() {
+        if self.is_alone {
             return install();
         }
-        let response = format!(
-            "HTTP/1.1 503 Service Unavailable\r\n{TAKEOVER}: {}/{}\r\nContent-Length: 0\r\n\
-             Connection: close\r\n\r\n",
-            self.cluster, self.nonce
-        );
+        let response =
+            self.survey.response(&format!("{TAKEOVER}: {}/{}\r\n", self.cluster, self.nonce));
         let peer_ports = listeners.iter_mut().filter(|it| it.kind() == Listener::Peer);
         let probes = EarlyProbes::serving(peer_ports, Some(response));
         probes.during("this member takes over etcd's data", || {
@@ -193,10 +195,8 @@ impl<'a> FormerPeers<'a> {
     }
 
     fn contact_all(&self) -> Responses {
-        let stored = self.others.iter().chain([&self.own]).cloned().collect();
-        let advertised = urls::strings(&self.config.advertise_peer_urls);
         let mut responses = Responses {
-            survey: PeerSurvey::new(self.own.id, stored, advertised),
+            survey: self.survey.clone(),
             errors: BTreeMap::new(),
             bootstrapped: Vec::new(),
             detached: Vec::new(),
@@ -204,8 +204,8 @@ impl<'a> FormerPeers<'a> {
         let request = Request { method: "GET", path: "/members", content_type: "", body: b"" };
         while let Some(urls) = responses.survey.uncontacted() {
             for (url, result) in urls.iter().zip(self.send(&urls, &request)) {
-                let (found, list) = self.classify(url, &result, &mut responses);
-                responses.survey.record(url.clone(), found, list);
+                let found = self.classify(url, &result, &mut responses);
+                responses.survey.record(url.clone(), found, &result);
             }
         }
         responses
@@ -215,51 +215,55 @@ impl<'a> FormerPeers<'a> {
         ask_peers(urls, request, self.config.local_address, self.tls.dialing.as_ref(), self.timeout)
     }
 
-    /// What runs at this URL, and its member list if it has this cluster's data. Adds the details to `responses`.
+    /// What runs at this URL. Adds the details to `responses`.
     fn classify(
         &self,
         url: &str,
         result: &Result<HttpAnswer, String>,
         responses: &mut Responses,
-    ) -> (Found, Option<Running>) {
+    ) -> Found {
         let answer = match result {
             Ok(answer) => answer,
             Err(reason) => {
                 responses.errors.insert(url.to_owned(), reason.clone());
-                return (Found::Nothing, None);
+                return Found::Nothing;
             }
         };
         let takeover = answer.header(TAKEOVER).and_then(|it| it.split_once('/'));
         let running = match (takeover, Answer::read(result)) {
             (Some((_, nonce)), _) if nonce == self.nonce.to_string() => {
-                return (Found::ThisProcess, None);
+                return Found::ThisProcess;
             }
             (Some((cluster, _)), _) if cluster == self.cluster.to_string() => {
-                return (Found::Forcing, None);
+                return Found::Forcing;
             }
             (_, Answer::Member(it)) if it.cluster == self.cluster && !it.is_withdrawn => it,
-            _ => return (Found::Other, None),
+            _ => return Found::Other,
         };
         if !self.has_data(url, &running) {
             responses.bootstrapped.push(url.to_owned());
-            return (Found::Other, None);
+            return Found::Other;
         }
-        if running.members.iter().all(|it| it.id != self.own.id) {
-            if !is_etcd(&running) {
-                return (Found::Successor, Some(running));
-            }
-            if has_continued(&running.members, &self.known) {
-                responses.detached.push(url.to_owned());
-            }
+        let (own, others): (Vec<_>, Vec<_>) =
+            running.members.iter().partition(|it| it.id == self.own);
+        let may_be_sender =
+            |it: &&Member| self.known.contains(&it.id) || it.peer_urls.iter().any(|it| it == url);
+        let is_successor = match own.is_empty() {
+            true => !is_etcd(&running),
+            // Only a copy of this member's own data lists it, and has removed all others.
+            false => !others.iter().any(may_be_sender),
+        };
+        if own.is_empty() && !is_successor && has_continued(&running.members, &self.known) {
+            responses.detached.push(url.to_owned());
         }
-        (Found::Intact, Some(running))
+        if is_successor { Found::Successor } else { Found::Intact }
     }
 
     /// Empty members that were bootstrapped with the old flags have this cluster's ID too, and do not count.
     /// This member has never published its client URLs to them. Quorra also reports whether it began with
     /// data. etcd does not, so it counts unless it is still empty.
     fn has_data(&self, url: &str, running: &Running) -> bool {
-        running.members.iter().any(|it| it.id == self.own.id && !it.client_urls.is_empty())
+        running.members.iter().any(|it| it.id == self.own && !it.client_urls.is_empty())
             || running.was_restored
             || is_etcd(running)
                 && !(self.has_v3_writes && self.revision_at(url) == Some(EMPTY_REVISION))

@@ -122,7 +122,7 @@ fn a_forced_takeover_is_refused_beside_a_quorum_of_etcd_except_on_a_copy() {
     copy(&first.data_dir, &rehearsal.data_dir);
     force(&mut rehearsal);
     assert_eq!(value(&rehearsal).as_deref(), Some("by etcd"));
-    rehearsal.wait_for_line(&["The original one still runs at", &second.peer.to_string()]);
+    rehearsal.wait_for_line(&["the original one, which still runs at", &second.peer.to_string()]);
     first.start_as(ETCD);
     put(first, "in etcd again");
 
@@ -242,7 +242,7 @@ fn a_member_whose_peer_url_was_updated_is_not_taken_for_a_copy() {
 }
 
 #[test]
-fn a_copy_at_the_address_of_another_member_is_refused_beside_a_quorum() {
+fn a_copy_at_another_members_address_is_forced_neither_beside_a_quorum_nor_twice() {
     if !has_etcd() {
         return;
     }
@@ -258,6 +258,9 @@ fn a_copy_at_the_address_of_another_member_is_refused_beside_a_quorum() {
     second.kill();
     force(host);
     assert_eq!(value(host).as_deref(), Some("by etcd"));
+    first.kill();
+    force(second);
+    assert_refused(second, "--force-new-cluster was also used at");
 }
 
 #[test]

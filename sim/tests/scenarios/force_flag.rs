@@ -24,10 +24,14 @@ fn without_third() -> Scenario {
 }
 
 /// While m2 is down, its peer URL is updated and its data is moved to m3.
+fn move_third(s: &mut Scenario) {
+    set_peer_urls(s, 0, 2, &[3]);
+    s.copy_to(2, 3);
+}
+
 fn moved() -> Scenario {
     let mut s = without_third();
-    set_peer_urls(&mut s, 0, 2, &[3]);
-    s.copy_to(2, 3);
+    move_third(&mut s);
     s
 }
 
@@ -54,6 +58,21 @@ fn a_member_whose_peer_url_was_updated_is_not_forced_beside_a_quorum() {
     let mut s = moved();
     start_with_flag(&mut s, 3);
     [0, 1, 3].into_iter().for_each(|at| s.expect(at, "key", "new"));
+}
+
+#[test]
+fn a_member_whose_peer_url_was_updated_is_not_forced_if_all_have_the_flag() {
+    let mut s = Scenario::start(3);
+    // The flag is ignored here. At the next start it counts as left on, so m0 waits for its peers.
+    start_with_flag(&mut s, 0);
+    s.kill(2);
+    s.put(0, "key", "new");
+    move_third(&mut s);
+    s.kill(1);
+    s.force(0);
+    s.wait(seconds(1));
+    start_with_flag(&mut s, 3);
+    [0, 3].into_iter().for_each(|at| s.expect(at, "key", "new"));
 }
 
 #[test]
