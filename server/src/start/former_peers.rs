@@ -105,7 +105,7 @@ pub(super) struct FormerPeers<'a> {
     tls: &'a MemberTls,
     cluster: ClusterId,
     own: MemberId,
-    has_v3_writes: bool,
+    revision: i64,
     is_alone: bool,
     /// Before any request.
     survey: PeerSurvey,
@@ -135,7 +135,7 @@ impl<'a> FormerPeers<'a> {
             tls,
             cluster: bootstrap.cluster,
             own: own.id,
-            has_v3_writes: takeover.revision() > EMPTY_REVISION,
+            revision: takeover.revision(),
             is_alone: takeover.left_behind().is_empty(),
             survey: PeerSurvey::new(own.id, stored, urls::strings(&config.advertise_peer_urls)),
             known: takeover.removed().clone(),
@@ -244,19 +244,30 @@ impl<'a> FormerPeers<'a> {
             responses.bootstrapped.push(url.to_owned());
             return Found::Other;
         }
-        let (own, others): (Vec<_>, Vec<_>) =
-            running.members.iter().partition(|it| it.id == self.own);
-        let may_be_sender =
-            |it: &&Member| self.known.contains(&it.id) || it.peer_urls.iter().any(|it| it == url);
-        let is_successor = match own.is_empty() {
-            true => !is_etcd(&running),
-            // Only a copy of this member's own data lists it, and has removed all others.
-            false => !others.iter().any(may_be_sender),
+        let lists_this_member = running.members.iter().any(|it| it.id == self.own);
+        let is_successor = match lists_this_member {
+            true => self.is_forced_copy(url, &running),
+            false => !is_etcd(&running),
         };
-        if own.is_empty() && !is_successor && has_continued(&running.members, &self.known) {
+        if is_successor {
+            return Found::Successor;
+        }
+        if !lists_this_member && has_continued(&running.members, &self.known) {
             responses.detached.push(url.to_owned());
         }
-        if is_successor { Found::Successor } else { Found::Intact }
+        Found::Intact
+    }
+
+    /// Whether the sender at `url`, which lists this member, was forced on a copy of this member's data. It then
+    /// lists no other member that it could be itself. That alone is no proof: if this member began the cluster
+    /// alone, a peer that is far behind has such a list too, and so has an empty member with the old flags. So the
+    /// sender must also report that it began with data, or have writes that this member lacks.
+    fn is_forced_copy(&self, url: &str, running: &Running) -> bool {
+        let mut others = running.members.iter().filter(|it| it.id != self.own);
+        // The flag of etcd 3.4 can leave a learner in the list.
+        let is_known_voter = |it: &Member| !it.is_learner && self.known.contains(&it.id);
+        !others.any(|it| is_known_voter(it) || it.peer_urls.iter().any(|it| it == url))
+            && (running.was_restored || self.revision_at(url) > Some(self.revision))
     }
 
     /// Empty members that were bootstrapped with the old flags have this cluster's ID too, and do not count.
@@ -266,7 +277,8 @@ impl<'a> FormerPeers<'a> {
         running.members.iter().any(|it| it.id == self.own && !it.client_urls.is_empty())
             || running.was_restored
             || is_etcd(running)
-                && !(self.has_v3_writes && self.revision_at(url) == Some(EMPTY_REVISION))
+                && !(self.revision > EMPTY_REVISION
+                    && self.revision_at(url) == Some(EMPTY_REVISION))
     }
 
     /// The revision of the etcd at this peer URL, from the request that etcd's corruption check sends. It asks

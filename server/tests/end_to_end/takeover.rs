@@ -21,6 +21,13 @@ fn copy(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-a").args([from, to]).status().is_ok_and(|it| it.success()));
 }
 
+/// Kills a member, and gives it a copy of this data directory.
+fn replace_data(member: &mut Member, from: &Path) {
+    member.kill();
+    std::fs::remove_dir_all(&member.data_dir).expect("it is there");
+    copy(from, &member.data_dir);
+}
+
 /// Three running members of etcd. Each has written the key and knows the complete member list.
 fn etcd_cluster(test: &str) -> Cluster {
     // The strict check would refuse a change of members in the first seconds.
@@ -71,6 +78,17 @@ fn id_of(member: &Member, via: &Member) -> String {
     let list = member_command(via, &["list"]);
     let line = list.lines().find(|it| it.contains(&member.name)).expect("it is listed");
     line.split(',').next().expect("the ID comes first").to_owned()
+}
+
+/// Adds an etcd member through the first of `members`, and writes through the new one.
+fn join(added: &mut Member, members: &[&Member]) {
+    member_command(members[0], &["add", &added.name, &format!("--peer-urls={}", added.peer)]);
+    let peers =
+        members.iter().copied().chain([&*added]).map(|it| format!("{}={}", it.name, it.peer));
+    let peers = format!("--initial-cluster={}", Vec::from_iter(peers).join(","));
+    added.add_flags(&[peers, "--initial-cluster-state=existing".to_owned()]);
+    added.start_as(ETCD);
+    put(added, "with the new member");
 }
 
 fn assert_refused(member: &mut Member, reason: &str) {
@@ -207,12 +225,7 @@ fn a_forced_takeover_is_refused_beside_a_quorum_that_includes_a_newer_member() {
     let [first, second, stale] = &mut cluster.members[..] else { unreachable!() };
     stale.kill();
     put(first, "without the third");
-    member_command(first, &["add", "added", &format!("--peer-urls={}", added.peer)]);
-    let peers = [&*first, second, stale, &added].map(|it| format!("{}={}", it.name, it.peer));
-    let peers = format!("--initial-cluster={}", peers.join(","));
-    added.add_flags(&[peers, "--initial-cluster-state=existing".to_owned()]);
-    added.start_as(ETCD);
-    put(&added, "with the new member");
+    join(&mut added, &[first, second, stale]);
     member_command(first, &["remove", &id_of(second, first)]);
     second.kill();
     put(first, "after the replacement");
@@ -248,9 +261,7 @@ fn a_copy_at_another_members_address_is_forced_neither_beside_a_quorum_nor_twice
     }
     let mut cluster = etcd_cluster("takeover-other-address");
     let [first, second, host] = &mut cluster.members[..] else { unreachable!() };
-    host.kill();
-    std::fs::remove_dir_all(&host.data_dir).expect("it is there");
-    copy(&second.data_dir, &host.data_dir);
+    replace_data(host, &second.data_dir);
     force(host);
     assert_refused(host, "most of the other voters still run");
     put(first, "later");
@@ -261,6 +272,42 @@ fn a_copy_at_another_members_address_is_forced_neither_beside_a_quorum_nor_twice
     first.kill();
     force(second);
     assert_refused(second, "--force-new-cluster was also used at");
+}
+
+#[test]
+fn an_etcd_with_this_members_id_prevents_a_forced_takeover_only_if_it_has_more_writes() {
+    if !has_etcd() {
+        return;
+    }
+    let mut cluster = Cluster::new("takeover-same-id", 1).with(&["--strict-reconfig-check=false"]);
+    let urls = free_urls(2);
+    let mut host = Member::new(cluster.path(), "host", &urls[0], &urls[1]);
+    let saved = cluster.path().join("saved");
+    let first = &mut cluster.members[0];
+    first.start_as(ETCD);
+    put(first, "alone");
+    join(&mut host, &[first]);
+    put(first, "by etcd");
+    first.kill();
+    host.kill();
+    std::fs::rename(&first.data_dir, &saved).expect("it is there");
+
+    // With its old flags, the empty member has the same IDs and lists only itself.
+    first.start_as(ETCD);
+    put(first, "bootstrapped again");
+    replace_data(&mut host, &saved);
+    force(&mut host);
+    assert_eq!(value(&host).as_deref(), Some("by etcd"));
+    host.kill();
+
+    replace_data(first, &saved);
+    first.add_flags(&["--force-new-cluster".to_owned()]);
+    first.start_as(ETCD);
+    // etcd's flag may have dropped the last write.
+    (0..2).for_each(|_| put(first, "forced by etcd"));
+    replace_data(&mut host, &saved);
+    force(&mut host);
+    assert_refused(&mut host, "--force-new-cluster was also used at");
 }
 
 #[test]
