@@ -70,12 +70,12 @@ struct Responses {
 impl Responses {
     /// Describes the peers that continue the cluster without this member.
     fn continuation(&self) -> Option<String> {
-        if let Some(urls) = self.survey.urls(&[Found::Successor, Found::Forcing]) {
-            return Some(format!("--force-new-cluster was also used at {urls}"));
+        if !self.detached.is_empty() {
+            let urls = self.detached.join(", ");
+            return Some(format!("the etcd at {urls} continues this cluster without this member"));
         }
-        let urls = self.detached.join(", ");
-        (!urls.is_empty())
-            .then(|| format!("the etcd at {urls} continues this cluster without this member"))
+        let urls = self.survey.urls(&[Found::Successor, Found::Forcing])?;
+        Some(format!("--force-new-cluster was also used at {urls}"))
     }
 
     /// Warns of the members that do not prevent the takeover, but may serve clients beside it.
@@ -105,7 +105,7 @@ pub(super) struct FormerPeers<'a> {
     tls: &'a MemberTls,
     cluster: ClusterId,
     own: MemberId,
-    revision: i64,
+    has_v3_writes: bool,
     is_alone: bool,
     /// Before any request.
     survey: PeerSurvey,
@@ -135,7 +135,7 @@ impl<'a> FormerPeers<'a> {
             tls,
             cluster: bootstrap.cluster,
             own: own.id,
-            revision: takeover.revision(),
+            has_v3_writes: takeover.revision() > EMPTY_REVISION,
             is_alone: takeover.left_behind().is_empty(),
             survey: PeerSurvey::new(own.id, stored, urls::strings(&config.advertise_peer_urls)),
             known: takeover.removed().clone(),
@@ -240,45 +240,52 @@ impl<'a> FormerPeers<'a> {
             (_, Answer::Member(it)) if it.cluster == self.cluster && !it.is_withdrawn => it,
             _ => return Found::Other,
         };
-        if !self.has_data(url, &running) {
+        let own = running.members.iter().find(|it| it.id == self.own);
+        let has_own_id = own.is_some() && self.is_none_of_the_others(url, &running);
+        let has_published = !has_own_id && own.is_some_and(|it| !it.client_urls.is_empty());
+        if !has_published && !self.has_data(url, &running) {
             responses.bootstrapped.push(url.to_owned());
             return Found::Other;
         }
-        let lists_this_member = running.members.iter().any(|it| it.id == self.own);
-        let is_successor = match lists_this_member {
-            true => self.is_forced_copy(url, &running),
-            false => !is_etcd(&running),
-        };
-        if is_successor {
-            return Found::Successor;
-        }
-        if !lists_this_member && has_continued(&running.members, &self.known) {
+        let is_detached = own.is_none() && has_continued(&running.members, &self.known);
+        if is_etcd(&running) && (has_own_id || is_detached) {
             responses.detached.push(url.to_owned());
         }
-        Found::Intact
+        match has_own_id || own.is_none() && !is_etcd(&running) {
+            true => Found::Successor,
+            false => Found::Intact,
+        }
     }
 
-    /// Whether the sender at `url`, which lists this member, was forced on a copy of this member's data. It then
-    /// lists no other member that it could be itself. That alone is no proof: if this member began the cluster
-    /// alone, a peer that is far behind has such a list too, and so has an empty member with the old flags. So the
-    /// sender must also report that it began with data, or have writes that this member lacks.
-    fn is_forced_copy(&self, url: &str, running: &Running) -> bool {
-        let mut others = running.members.iter().filter(|it| it.id != self.own);
-        // The flag of etcd 3.4 can leave a learner in the list.
-        let is_known_voter = |it: &Member| !it.is_learner && self.known.contains(&it.id);
-        !others.any(|it| is_known_voter(it) || it.peer_urls.iter().any(|it| it == url))
-            && (running.was_restored || self.revision_at(url) > Some(self.revision))
+    /// Whether the sender at `url` can be none of the other members in its list, and so runs with this member's
+    /// ID, such as on a forced copy of its data. An etcd must also be the leader: a learner or a peer that is far
+    /// behind can list this member as its only voter too.
+    fn is_none_of_the_others(&self, url: &str, running: &Running) -> bool {
+        let mut voters = running.members.iter().filter(|it| it.id != self.own && !it.is_learner);
+        !voters.any(|it| self.known.contains(&it.id) || it.peer_urls.iter().any(|it| it == url))
+            && (!is_etcd(running) || self.is_leader_at(url))
     }
 
-    /// Empty members that were bootstrapped with the old flags have this cluster's ID too, and do not count.
-    /// This member has never published its client URLs to them. Quorra also reports whether it began with
-    /// data. etcd does not, so it counts unless it is still empty.
+    /// Empty members that were bootstrapped with the old flags have this cluster's ID too, and do not count,
+    /// unless this member has published its client URLs to them. Quorra reports whether it began with data. etcd
+    /// does not, so it counts unless it is still empty.
     fn has_data(&self, url: &str, running: &Running) -> bool {
-        running.members.iter().any(|it| it.id == self.own && !it.client_urls.is_empty())
-            || running.was_restored
+        running.was_restored
             || is_etcd(running)
-                && !(self.revision > EMPTY_REVISION
-                    && self.revision_at(url) == Some(EMPTY_REVISION))
+                && !(self.has_v3_writes && self.revision_at(url) == Some(EMPTY_REVISION))
+    }
+
+    /// Whether the etcd at this peer URL is the leader, from the request with which a follower forwards a lease
+    /// renewal. The empty body names lease 0, which never exists. Only a leader looks for it.
+    fn is_leader_at(&self, url: &str) -> bool {
+        let request = Request {
+            method: "POST",
+            path: "/leases",
+            content_type: "application/protobuf",
+            body: b"",
+        };
+        let answer = self.send(&[url.to_owned()], &request).pop().and_then(Result::ok);
+        answer.is_some_and(|it| it.body.starts_with(b"lease not found"))
     }
 
     /// The revision of the etcd at this peer URL, from the request that etcd's corruption check sends. It asks

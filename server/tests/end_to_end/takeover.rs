@@ -275,17 +275,21 @@ fn a_copy_at_another_members_address_is_forced_neither_beside_a_quorum_nor_twice
 }
 
 #[test]
-fn an_etcd_with_this_members_id_prevents_a_forced_takeover_only_if_it_has_more_writes() {
+fn an_etcd_with_this_members_id_prevents_a_forced_takeover_unless_it_is_empty() {
     if !has_etcd() {
         return;
     }
     let mut cluster = Cluster::new("takeover-same-id", 1).with(&["--strict-reconfig-check=false"]);
     let urls = free_urls(2);
     let mut host = Member::new(cluster.path(), "host", &urls[0], &urls[1]);
-    let saved = cluster.path().join("saved");
+    let [older, saved] = ["older", "saved"].map(|it| cluster.path().join(it));
     let first = &mut cluster.members[0];
     first.start_as(ETCD);
     put(first, "alone");
+    first.kill();
+    copy(&first.data_dir, &older);
+    first.start_as(ETCD);
+    put(first, "after the copy");
     join(&mut host, &[first]);
     put(first, "by etcd");
     first.kill();
@@ -294,20 +298,20 @@ fn an_etcd_with_this_members_id_prevents_a_forced_takeover_only_if_it_has_more_w
 
     // With its old flags, the empty member has the same IDs and lists only itself.
     first.start_as(ETCD);
-    put(first, "bootstrapped again");
+    first.wait_until_healthy();
     replace_data(&mut host, &saved);
     force(&mut host);
     assert_eq!(value(&host).as_deref(), Some("by etcd"));
+    host.wait_for_line(&["was bootstrapped again"]);
     host.kill();
 
-    replace_data(first, &saved);
+    replace_data(first, &older);
     first.add_flags(&["--force-new-cluster".to_owned()]);
     first.start_as(ETCD);
-    // etcd's flag may have dropped the last write.
-    (0..2).for_each(|_| put(first, "forced by etcd"));
+    put(first, "forced by etcd, with a lower revision");
     replace_data(&mut host, &saved);
     force(&mut host);
-    assert_refused(&mut host, "--force-new-cluster was also used at");
+    assert_refused(&mut host, "continues this cluster without this member");
 }
 
 #[test]

@@ -67,18 +67,6 @@ impl Default for Model {
 }
 
 impl Model {
-    /// Whether the call is a write whose entry the model may yet get. A member can apply an entry and drop it from
-    /// memory in one iteration, and the entry is then first observed on another member.
-    fn awaits_entry(&self, call: &Call, fleet: &Fleet) -> bool {
-        let machine = &fleet.machines[call.seat];
-        let applied = machine.replica().map_or(0, |it| it.status().applied_index.0 as usize);
-        call.command.is_some()
-            && machine.history == Some(call.history)
-            && self.states.len() > fleet.histories[call.history].ledger().len()
-            && applied >= self.states.len()
-            && self.states.iter().skip(call.oldest + 1).all(|it| it.1 != call.command)
-    }
-
     fn follow(&mut self, log: &Consensus, requested: &[Requested]) -> Verdict {
         while let Some(entry) = log.ledger().get(&Index(self.states.len() as u64)) {
             let mut store = Rc::clone(&self.states[self.states.len() - 1].0);
@@ -184,11 +172,9 @@ impl Generated {
         for (history, model) in &mut self.models {
             model.follow(&fleet.histories[*history], &self.requested)?;
         }
-        let has_ended = |call: &mut Call| {
-            call.reply.is_ready() && !self.models[&call.history].awaits_entry(call, fleet)
-                || fleet.now >= call.sent + TIMEOUT
-        };
-        for call in Vec::from_iter(self.open.extract_if(.., has_ended)) {
+        for call in Vec::from_iter(
+            self.open.extract_if(.., |it| it.reply.is_ready() || fleet.now >= it.sent + TIMEOUT),
+        ) {
             self.judge(&call, fleet)?;
         }
         self.http.judge(fleet, |history| &self.models[&history].states)?;
