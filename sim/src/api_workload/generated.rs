@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::rc::Rc;
 
+use quorra_core::identity::{ClusterId, MemberId};
 use quorra_core::raft::Index;
 use quorra_core::store::command::{Body, Command};
 use quorra_core::store::v3::Write;
@@ -48,6 +49,16 @@ struct Call {
     /// Which start of the member's process the call was sent to.
     incarnation: u64,
     reply: Reply,
+}
+
+/// A write with a response whose entry the model does not have yet. A member can apply an entry and drop it from
+/// memory in one iteration, and the entry is then first observed on another member.
+struct Unmatched {
+    call: Call,
+    response: Response,
+    /// The member's applied index at the time of the response.
+    applied: usize,
+    ids: (ClusterId, MemberId),
 }
 
 /// A command that clients have requested, how often, and a request that causes it.
@@ -126,6 +137,7 @@ pub(crate) struct Generated {
     /// Until this time, requests are sent even if the faults have ended.
     sends_until: u64,
     open: Vec<Call>,
+    unmatched: Vec<Unmatched>,
     calls: usize,
     requested: Vec<Requested>,
     models: BTreeMap<usize, Model>,
@@ -146,6 +158,7 @@ impl Generated {
             is_secondary: false,
             sends_until: 0,
             open,
+            unmatched: Vec::new(),
             calls: 0,
             requested,
             models,
@@ -164,7 +177,7 @@ impl Generated {
 
     /// Whether every call has been checked.
     pub(crate) fn is_idle(&self) -> bool {
-        self.open.is_empty() && self.http.is_idle()
+        self.open.is_empty() && self.unmatched.is_empty() && self.http.is_idle()
     }
 
     /// Checks the calls that have ended, and may send another one while faults strike.
@@ -175,7 +188,16 @@ impl Generated {
         for call in Vec::from_iter(
             self.open.extract_if(.., |it| it.reply.is_ready() || fleet.now >= it.sent + TIMEOUT),
         ) {
-            self.judge(&call, fleet)?;
+            self.judge(call, fleet)?;
+        }
+        let is_due = |it: &mut Unmatched| {
+            self.models[&it.call.history].states.len() > it.applied
+                || fleet.now >= it.call.sent + 10 * TIMEOUT
+        };
+        for it in Vec::from_iter(self.unmatched.extract_if(.., is_due)) {
+            let states = &self.models[&it.call.history].states;
+            let states = states.get(..=it.applied).unwrap_or(states);
+            compare(&it.call, it.response, states, it.ids, fleet)?;
         }
         self.http.judge(fleet, |history| &self.models[&history].states)?;
         let rate = if self.is_secondary { 200 } else { 700 };
@@ -247,8 +269,8 @@ impl Generated {
         }
     }
 
-    fn judge(&self, call: &Call, fleet: &mut Fleet) -> Verdict {
-        let Call { number, seat, request, .. } = call;
+    fn judge(&mut self, call: Call, fleet: &mut Fleet) -> Verdict {
+        let Call { number, seat, .. } = &call;
         let received =
             call.reply.clone().take().ok().map(|calls::Response { status, fields, body }| {
                 Response { status, fields, body, fails_at_once: false }
@@ -259,7 +281,7 @@ impl Generated {
                 || ["for learner", "too many requests"].iter().any(|it| text.ends_with(it))
         };
         let settled = received.filter(|_| !error.as_ref().is_some_and(is_unsettled));
-        let Some(mut response) = settled else {
+        let Some(response) = settled else {
             fleet.trace.count("generated requests without a result");
             let need = refusals::need_of(error.as_ref().map_or("", |(_, text)| text));
             return disturbances::explain(fleet, (*seat, call.sent), &need, || {
@@ -275,33 +297,48 @@ impl Generated {
             Rule::Explained.excuse();
             return Ok(());
         }
-        let states = states.get(call.oldest..).unwrap_or_default();
-        let stores: Vec<&Store> = match call.command {
-            Some(_) => {
-                states.windows(2).filter(|it| it[1].1 == call.command).map(|it| &*it[0].0).collect()
-            }
-            None => states.iter().map(|it| &*it.0).collect(),
-        };
-        let newest = states.last().map_or(0, |it| it.0.revision());
-        let expected = Expected {
-            stores,
-            newest,
-            cluster_id: machine.cluster.0,
-            member_id: machine.identity.id.0,
-        };
-        let verdict = match request.validate() {
-            Ok(()) => expected.check(call, &mut response),
-            Err(failure) => one_of(&error, [Some(owned(failure))]),
-        };
-        fleet.trace.count("generated requests compared");
-        if error.is_none() {
-            fleet.trace.coverage.success(request.route().2);
+        let ids = (machine.cluster, machine.identity.id);
+        let applied = machine.replica().map_or(0, |it| it.status().applied_index.0 as usize);
+        let lacks_entry = call.command.is_some()
+            && states.iter().skip(call.oldest + 1).all(|it| it.1 != call.command);
+        if lacks_entry && applied >= states.len() {
+            self.unmatched.push(Unmatched { call, response, applied, ids });
+            return Ok(());
         }
-        Rule::Explained.judge();
-        verdict.map_err(|it| {
-            Rule::Explained.broken(&format!("m{seat} responds to request {number}: {it}"))
-        })
+        compare(&call, response, states, ids, fleet)
     }
+}
+
+/// Requires that one of the model's `states` explains the response of the member with these IDs.
+fn compare(
+    call: &Call,
+    mut response: Response,
+    states: &[(Rc<Store>, Option<Body>)],
+    (cluster, member): (ClusterId, MemberId),
+    fleet: &mut Fleet,
+) -> Verdict {
+    let (Call { number, seat, request, .. }, error) = (call, response.error());
+    let states = states.get(call.oldest..).unwrap_or_default();
+    let stores: Vec<&Store> = match call.command {
+        Some(_) => {
+            states.windows(2).filter(|it| it[1].1 == call.command).map(|it| &*it[0].0).collect()
+        }
+        None => states.iter().map(|it| &*it.0).collect(),
+    };
+    let newest = states.last().map_or(0, |it| it.0.revision());
+    let expected = Expected { stores, newest, cluster_id: cluster.0, member_id: member.0 };
+    let verdict = match request.validate() {
+        Ok(()) => expected.check(call, &mut response),
+        Err(failure) => one_of(&error, [Some(owned(failure))]),
+    };
+    fleet.trace.count("generated requests compared");
+    if error.is_none() {
+        fleet.trace.coverage.success(request.route().2);
+    }
+    Rule::Explained.judge();
+    verdict.map_err(|it| {
+        Rule::Explained.broken(&format!("m{seat} responds to request {number}: {it}"))
+    })
 }
 
 fn draw(generator: &mut Generator, store: &Store, compacts: bool) -> Request {
