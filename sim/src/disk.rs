@@ -182,6 +182,8 @@ pub struct Disk {
     may_have_lost: bool,
     /// Files were set aside, and the member has not fetched its data yet.
     pub(crate) is_repairing: bool,
+    /// See [`Self::end_repair`].
+    awaits_origin_removal: bool,
     set_aside: set_aside::SetAside,
     /// How many more starts crash partway through the writes of a self-repair.
     pub(crate) repair_crashes: u64,
@@ -217,6 +219,7 @@ impl Disk {
             has_failed: false,
             may_have_lost: false,
             is_repairing: false,
+            awaits_origin_removal: false,
             set_aside: set_aside::SetAside::default(),
             repair_crashes: 0,
             struck: Vec::new(),
@@ -249,6 +252,15 @@ impl Disk {
         }
         let (low, high) = self.condition.latency;
         Some(self.chance.time(low, high))
+    }
+
+    /// The member has completed its self-repair. A checkpoint that is being published hides the entry that proves
+    /// it, so until the `origin` file is removed, a start would resume the repair.
+    pub(crate) fn end_repair(&mut self) {
+        let mut pending = self.bulk.running.iter().chain(&self.bulk.waiting).flat_map(|it| &it.1);
+        self.awaits_origin_removal =
+            pending.any(|it| matches!(it, DiskOp::Publish(File::Checkpoint(_))));
+        self.is_repairing &= self.awaits_origin_removal;
     }
 
     /// The operations that a lane is working on.
@@ -334,6 +346,9 @@ impl Disk {
                 slot.rename(Some(image));
             }
             DiskOp::Remove(file) | DiskOp::SetAside(file) => {
+                if *file == File::Origin && std::mem::take(&mut self.awaits_origin_removal) {
+                    self.is_repairing = false;
+                }
                 self.set_aside.remove(*file);
                 let slot = self.files.entry(*file).or_default();
                 if matches!(op, DiskOp::SetAside(_)) {

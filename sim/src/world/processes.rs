@@ -232,7 +232,7 @@ pub(crate) fn on_notice(world: &mut impl World, seat: usize, notice: Notice) -> 
         Notice::SteppedDown { .. } => stage.trace.sometimes(Rare::SteppedDown),
         Notice::Repaired => {
             stage.trace.sometimes(Rare::Repaired);
-            member.disk.is_repairing = false;
+            member.disk.end_repair();
         }
         Notice::Incomplete => {
             stage.trace.sometimes(Rare::LossNoticed);
