@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorra_core::identity::{ClusterId, MemberId};
 use quorra_core::store::membership::Member;
@@ -258,12 +258,17 @@ impl<'a> FormerPeers<'a> {
     }
 
     /// Whether the sender at `url` can be none of the other members in its list, and so runs with this member's
-    /// ID, such as on a forced copy of its data. An etcd must also be the leader: a learner or a peer that is far
-    /// behind can list this member as its only voter too.
+    /// ID, such as on a forced copy of its data. A learner or an etcd that is far behind can list this member as
+    /// its only voter too. So an etcd must also be the leader, or list a voter that was added later.
     fn is_none_of_the_others(&self, url: &str, running: &Running) -> bool {
-        let mut voters = running.members.iter().filter(|it| it.id != self.own && !it.is_learner);
-        !voters.any(|it| self.known.contains(&it.id) || it.peer_urls.iter().any(|it| it == url))
-            && (!is_etcd(running) || self.is_leader_at(url))
+        let is_at_url = |it: &Member| it.peer_urls.iter().any(|it| it == url);
+        let mut others = running.members.iter().filter(|it| it.id != self.own);
+        let voters = Vec::from_iter(others.clone().filter(|it| !it.is_learner));
+        if voters.iter().any(|it| self.known.contains(&it.id) || is_at_url(it)) {
+            return false;
+        }
+        let has_grown = !voters.is_empty() && !others.any(is_at_url);
+        !is_etcd(running) || has_grown || self.is_leader_at(url)
     }
 
     /// Empty members that were bootstrapped with the old flags have this cluster's ID too, and do not count,
@@ -276,7 +281,8 @@ impl<'a> FormerPeers<'a> {
     }
 
     /// Whether the etcd at this peer URL is the leader, from the request with which a follower forwards a lease
-    /// renewal. The empty body names lease 0, which never exists. Only a leader looks for it.
+    /// renewal. The empty body names lease 0, which never exists. Only a leader looks for it. The request is
+    /// repeated, because an etcd that has just started is not elected yet.
     fn is_leader_at(&self, url: &str) -> bool {
         let request = Request {
             method: "POST",
@@ -284,8 +290,15 @@ impl<'a> FormerPeers<'a> {
             content_type: "application/protobuf",
             body: b"",
         };
-        let answer = self.send(&[url.to_owned()], &request).pop().and_then(Result::ok);
-        answer.is_some_and(|it| it.body.starts_with(b"lease not found"))
+        let deadline = Instant::now() + self.timeout;
+        while Instant::now() < deadline {
+            let answer = self.send(&[url.to_owned()], &request).pop().and_then(Result::ok);
+            if answer.is_some_and(|it| it.body.starts_with(b"lease not found")) {
+                return true;
+            }
+            std::thread::sleep(PAUSE);
+        }
+        false
     }
 
     /// The revision of the etcd at this peer URL, from the request that etcd's corruption check sends. It asks

@@ -280,7 +280,7 @@ fn an_etcd_with_this_members_id_prevents_a_forced_takeover_unless_it_is_empty() 
         return;
     }
     let mut cluster = Cluster::new("takeover-same-id", 1).with(&["--strict-reconfig-check=false"]);
-    let urls = free_urls(2);
+    let urls = free_urls(3);
     let mut host = Member::new(cluster.path(), "host", &urls[0], &urls[1]);
     let [older, saved] = ["older", "saved"].map(|it| cluster.path().join(it));
     let first = &mut cluster.members[0];
@@ -309,9 +309,15 @@ fn an_etcd_with_this_members_id_prevents_a_forced_takeover_unless_it_is_empty() 
     first.add_flags(&["--force-new-cluster".to_owned()]);
     first.start_as(ETCD);
     put(first, "forced by etcd, with a lower revision");
-    replace_data(&mut host, &saved);
-    force(&mut host);
-    assert_refused(&mut host, "continues this cluster without this member");
+    for has_leader in [true, false] {
+        if !has_leader {
+            member_command(first, &["add", "absent", &format!("--peer-urls={}", urls[2])]);
+            wait_for("etcd to lose its leader", || (!first.is_healthy()).then_some(()));
+        }
+        replace_data(&mut host, &saved);
+        force(&mut host);
+        assert_refused(&mut host, "continues this cluster without this member");
+    }
 }
 
 #[test]
