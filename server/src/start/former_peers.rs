@@ -34,6 +34,8 @@ const CONTESTED: &str = "takeover-contested";
 /// The revision of a v3 store before its first write.
 const EMPTY_REVISION: i64 = 1;
 const TIMEOUT_MIN: Duration = Duration::from_secs(2);
+/// How long to wait for an etcd that is too busy to say whether it is the leader.
+const BUSY_WAIT: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Why a forced takeover is refused.
@@ -58,7 +60,7 @@ pub(crate) enum Conflict {
 /// What the former peers have responded.
 struct Responses {
     survey: PeerSurvey,
-    /// Why each of these URLs has not responded.
+    /// Why each of these URLs could not be checked.
     errors: BTreeMap<String, String>,
     /// The URLs of members that have lost their data and were bootstrapped again, which gave them this cluster's
     /// ID.
@@ -204,7 +206,10 @@ impl<'a> FormerPeers<'a> {
         let request = Request { method: "GET", path: "/members", content_type: "", body: b"" };
         while let Some(urls) = responses.survey.uncontacted() {
             for (url, result) in urls.iter().zip(self.send(&urls, &request)) {
-                let found = self.classify(url, &result, &mut responses);
+                let found = self.classify(url, &result, &mut responses).unwrap_or_else(|reason| {
+                    responses.errors.insert(url.clone(), reason);
+                    Found::Nothing
+                });
                 responses.survey.record(url.clone(), found, &result);
             }
         }
@@ -215,60 +220,54 @@ impl<'a> FormerPeers<'a> {
         ask_peers(urls, request, self.config.local_address, self.tls.dialing.as_ref(), self.timeout)
     }
 
-    /// What runs at this URL. Adds the details to `responses`.
+    /// What runs at this URL, or why that is unknown. Adds the details to `responses`.
     fn classify(
         &self,
         url: &str,
         result: &Result<HttpAnswer, String>,
         responses: &mut Responses,
-    ) -> Found {
-        let answer = match result {
-            Ok(answer) => answer,
-            Err(reason) => {
-                responses.errors.insert(url.to_owned(), reason.clone());
-                return Found::Nothing;
-            }
-        };
+    ) -> Result<Found, String> {
+        let answer = result.as_ref().map_err(String::clone)?;
         let takeover = answer.header(TAKEOVER).and_then(|it| it.split_once('/'));
         let running = match (takeover, Answer::read(result)) {
             (Some((_, nonce)), _) if nonce == self.nonce.to_string() => {
-                return Found::ThisProcess;
+                return Ok(Found::ThisProcess);
             }
             (Some((cluster, _)), _) if cluster == self.cluster.to_string() => {
-                return Found::Forcing;
+                return Ok(Found::Forcing);
             }
             (_, Answer::Member(it)) if it.cluster == self.cluster && !it.is_withdrawn => it,
-            _ => return Found::Other,
+            _ => return Ok(Found::Other),
         };
         let own = running.members.iter().find(|it| it.id == self.own);
-        let has_own_id = own.is_some() && self.is_none_of_the_others(url, &running);
+        let has_own_id = own.is_some() && self.is_none_of_the_others(url, &running)?;
         let has_published = !has_own_id && own.is_some_and(|it| !it.client_urls.is_empty());
         if !has_published && !self.has_data(url, &running) {
             responses.bootstrapped.push(url.to_owned());
-            return Found::Other;
+            return Ok(Found::Other);
         }
         let is_detached = own.is_none() && has_continued(&running.members, &self.known);
         if is_etcd(&running) && (has_own_id || is_detached) {
             responses.detached.push(url.to_owned());
         }
         match has_own_id || own.is_none() && !is_etcd(&running) {
-            true => Found::Successor,
-            false => Found::Intact,
+            true => Ok(Found::Successor),
+            false => Ok(Found::Intact),
         }
     }
 
     /// Whether the sender at `url` can be none of the other members in its list, and so runs with this member's
     /// ID, such as on a forced copy of its data. A learner or an etcd that is far behind can list this member as
     /// its only voter too. So an etcd must also be the leader, or list a voter that was added later.
-    fn is_none_of_the_others(&self, url: &str, running: &Running) -> bool {
+    fn is_none_of_the_others(&self, url: &str, running: &Running) -> Result<bool, String> {
         let is_at_url = |it: &Member| it.peer_urls.iter().any(|it| it == url);
         let mut others = running.members.iter().filter(|it| it.id != self.own);
         let voters = Vec::from_iter(others.clone().filter(|it| !it.is_learner));
         if voters.iter().any(|it| self.known.contains(&it.id) || is_at_url(it)) {
-            return false;
+            return Ok(false);
         }
         let has_grown = !voters.is_empty() && !others.any(is_at_url);
-        !is_etcd(running) || has_grown || self.is_leader_at(url)
+        Ok(!is_etcd(running) || has_grown || self.is_leader_at(url)?)
     }
 
     /// Empty members that were bootstrapped with the old flags have this cluster's ID too, and do not count,
@@ -281,24 +280,16 @@ impl<'a> FormerPeers<'a> {
     }
 
     /// Whether the etcd at this peer URL is the leader, from the request with which a follower forwards a lease
-    /// renewal. The empty body names lease 0, which never exists. Only a leader looks for it. The request is
-    /// repeated, because an etcd that has just started is not elected yet.
-    fn is_leader_at(&self, url: &str) -> bool {
+    /// renewal. The empty body names lease 0, which never exists. Only a leader looks for it.
+    fn is_leader_at(&self, url: &str) -> Result<bool, String> {
         let request = Request {
             method: "POST",
             path: "/leases",
             content_type: "application/protobuf",
             body: b"",
         };
-        let deadline = Instant::now() + self.timeout;
-        while Instant::now() < deadline {
-            let answer = self.send(&[url.to_owned()], &request).pop().and_then(Result::ok);
-            if answer.is_some_and(|it| it.body.starts_with(b"lease not found")) {
-                return true;
-            }
-            std::thread::sleep(PAUSE);
-        }
-        false
+        let renew = || self.send(&[url.to_owned()], &request).remove(0);
+        await_leadership(renew, self.timeout, BUSY_WAIT)
     }
 
     /// The revision of the etcd at this peer URL, from the request that etcd's corruption check sends. It asks
@@ -308,6 +299,28 @@ impl<'a> FormerPeers<'a> {
         let request = Request { method: "GET", path, content_type: "application/json", body };
         let answer = self.send(&[url.to_owned()], &request).pop()?.ok()?;
         serde_json::from_slice::<Value>(&answer.body).ok()?["header"]["revision"].as_i64()
+    }
+}
+
+/// Repeats the lease renewal until etcd responds as the leader. One that has just started is not elected yet, so a
+/// denial counts only after `election_wait`. One that is applying a slow entry responds with 408, which denies
+/// nothing.
+fn await_leadership(
+    mut renew: impl FnMut() -> Result<HttpAnswer, String>,
+    election_wait: Duration,
+    busy_wait: Duration,
+) -> Result<bool, String> {
+    let began = Instant::now();
+    loop {
+        let (result, wait) = match renew() {
+            Ok(answer) if answer.body.starts_with(b"lease not found") => return Ok(true),
+            Ok(answer) if answer.status == 408 => (Err("it is too busy".into()), busy_wait),
+            result => (result.map(|_| false), election_wait),
+        };
+        if began.elapsed() >= wait {
+            return result;
+        }
+        std::thread::sleep(PAUSE);
     }
 }
 
@@ -326,6 +339,26 @@ fn has_continued(members: &[Member], known: &BTreeSet<MemberId>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_busy_etcd_is_never_taken_for_a_follower() {
+        let (busy, follower) = ((408, "timed out"), (400, "not a primary lessor"));
+        let leader = (404, "lease not found\n");
+        let (no_wait, long_wait) = (Duration::ZERO, Duration::MAX);
+        let result = |responses: &[(u16, &str)], election_wait, busy_wait| {
+            let mut responses = responses.iter();
+            let renew = || {
+                let &(status, body) = responses.next().ok_or("connection refused")?;
+                Ok(HttpAnswer { status, headers: Vec::new(), body: body.into() })
+            };
+            await_leadership(renew, election_wait, busy_wait)
+        };
+        assert_eq!(result(&[busy, leader], no_wait, long_wait), Ok(true));
+        assert_eq!(result(&[busy, follower], no_wait, long_wait), Ok(false));
+        assert_eq!(result(&[follower, leader], long_wait, no_wait), Ok(true));
+        assert_eq!(result(&[busy], no_wait, no_wait), Err("it is too busy".into()));
+        assert_eq!(result(&[], no_wait, long_wait), Err("connection refused".into()));
+    }
 
     #[test]
     fn an_etcd_that_has_only_missed_this_member_has_not_continued_without_it() {
