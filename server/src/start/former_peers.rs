@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorra_core::identity::{ClusterId, MemberId};
 use quorra_core::store::membership::Member;
@@ -34,8 +34,6 @@ const CONTESTED: &str = "takeover-contested";
 /// The revision of a v3 store before its first write.
 const EMPTY_REVISION: i64 = 1;
 const TIMEOUT_MIN: Duration = Duration::from_secs(2);
-/// How long to wait for an etcd that is too busy to say whether it is the leader.
-const BUSY_WAIT: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Why a forced takeover is refused.
@@ -46,6 +44,12 @@ pub(crate) enum Conflict {
          members, and start only the last leader with --force-new-cluster"
     )]
     Running(String),
+    #[error(
+        "etcd's data was not taken over, because the etcd at {0} is none of the other members that it \
+         lists. It was forced on a copy of this member's data, or has not finished joining. Stop it, \
+         save a snapshot of it if it has served, and start again"
+    )]
+    Unidentified(String),
     #[error(
         "etcd's data was not taken over, because {reason}. Only one side may continue, and each may have \
          writes that the other lacks. If neither has served since the failure, the last leader has the \
@@ -60,13 +64,15 @@ pub(crate) enum Conflict {
 /// What the former peers have responded.
 struct Responses {
     survey: PeerSurvey,
-    /// Why each of these URLs could not be checked.
+    /// Why each of these URLs has not responded.
     errors: BTreeMap<String, String>,
     /// The URLs of members that have lost their data and were bootstrapped again, which gave them this cluster's
     /// ID.
     bootstrapped: Vec<String>,
     /// The URLs of etcd members that continue the cluster without this member.
     detached: Vec<String>,
+    /// The URL of an etcd that may run with this member's ID, but is not the leader.
+    unidentified: Option<String>,
 }
 
 impl Responses {
@@ -189,6 +195,8 @@ impl<'a> FormerPeers<'a> {
             let reason = "an earlier start found that another member was forced too, or continued \
                           without this one";
             Err(contested(reason.into()))
+        } else if let Some(url) = &responses.unidentified {
+            Err(Conflict::Unidentified(url.clone()))
         } else if survey.has_running_majority() {
             Err(Conflict::Running(survey.urls(&[Found::Intact]).unwrap_or_default()))
         } else {
@@ -202,14 +210,12 @@ impl<'a> FormerPeers<'a> {
             errors: BTreeMap::new(),
             bootstrapped: Vec::new(),
             detached: Vec::new(),
+            unidentified: None,
         };
         let request = Request { method: "GET", path: "/members", content_type: "", body: b"" };
         while let Some(urls) = responses.survey.uncontacted() {
             for (url, result) in urls.iter().zip(self.send(&urls, &request)) {
-                let found = self.classify(url, &result, &mut responses).unwrap_or_else(|reason| {
-                    responses.errors.insert(url.clone(), reason);
-                    Found::Nothing
-                });
+                let found = self.classify(url, &result, &mut responses);
                 responses.survey.record(url.clone(), found, &result);
             }
         }
@@ -220,54 +226,65 @@ impl<'a> FormerPeers<'a> {
         ask_peers(urls, request, self.config.local_address, self.tls.dialing.as_ref(), self.timeout)
     }
 
-    /// What runs at this URL, or why that is unknown. Adds the details to `responses`.
+    /// What runs at this URL. Adds the details to `responses`.
     fn classify(
         &self,
         url: &str,
         result: &Result<HttpAnswer, String>,
         responses: &mut Responses,
-    ) -> Result<Found, String> {
-        let answer = result.as_ref().map_err(String::clone)?;
+    ) -> Found {
+        let answer = match result {
+            Ok(answer) => answer,
+            Err(reason) => {
+                responses.errors.insert(url.to_owned(), reason.clone());
+                return Found::Nothing;
+            }
+        };
         let takeover = answer.header(TAKEOVER).and_then(|it| it.split_once('/'));
         let running = match (takeover, Answer::read(result)) {
             (Some((_, nonce)), _) if nonce == self.nonce.to_string() => {
-                return Ok(Found::ThisProcess);
+                return Found::ThisProcess;
             }
             (Some((cluster, _)), _) if cluster == self.cluster.to_string() => {
-                return Ok(Found::Forcing);
+                return Found::Forcing;
             }
             (_, Answer::Member(it)) if it.cluster == self.cluster && !it.is_withdrawn => it,
-            _ => return Ok(Found::Other),
+            _ => return Found::Other,
         };
         let own = running.members.iter().find(|it| it.id == self.own);
-        let has_own_id = own.is_some() && self.is_none_of_the_others(url, &running)?;
+        let has_own_id = own.is_some() && self.is_none_of_the_others(url, &running);
         let has_published = !has_own_id && own.is_some_and(|it| !it.client_urls.is_empty());
         if !has_published && !self.has_data(url, &running) {
             responses.bootstrapped.push(url.to_owned());
-            return Ok(Found::Other);
+            return Found::Other;
+        }
+        // An etcd that is still joining can list this member as its only voter too, but is not the leader.
+        let has_no_other_voter =
+            running.members.iter().all(|it| it.id == self.own || it.is_learner);
+        if has_own_id && has_no_other_voter && is_etcd(&running) && !self.is_leader_at(url) {
+            responses.unidentified = Some(url.to_owned());
+            return Found::Other;
         }
         let is_detached = own.is_none() && has_continued(&running.members, &self.known);
         if is_etcd(&running) && (has_own_id || is_detached) {
             responses.detached.push(url.to_owned());
         }
         match has_own_id || own.is_none() && !is_etcd(&running) {
-            true => Ok(Found::Successor),
-            false => Ok(Found::Intact),
+            true => Found::Successor,
+            false => Found::Intact,
         }
     }
 
-    /// Whether the sender at `url` can be none of the other members in its list, and so runs with this member's
-    /// ID, such as on a forced copy of its data. A learner or an etcd that is far behind can list this member as
-    /// its only voter too. So an etcd must also be the leader, or list a voter that was added later.
-    fn is_none_of_the_others(&self, url: &str, running: &Running) -> Result<bool, String> {
+    /// Whether the sender at `url` can be none of the other members in its list. That leaves this member's ID, as
+    /// on a forced copy of its data.
+    fn is_none_of_the_others(&self, url: &str, running: &Running) -> bool {
         let is_at_url = |it: &Member| it.peer_urls.iter().any(|it| it == url);
         let mut others = running.members.iter().filter(|it| it.id != self.own);
-        let voters = Vec::from_iter(others.clone().filter(|it| !it.is_learner));
-        if voters.iter().any(|it| self.known.contains(&it.id) || is_at_url(it)) {
-            return Ok(false);
-        }
-        let has_grown = !voters.is_empty() && !others.any(is_at_url);
-        Ok(!is_etcd(running) || has_grown || self.is_leader_at(url)?)
+        others.all(|it| match it.is_learner {
+            // The flag of etcd 3.4 can leave a learner in the list, but a learner is never the leader.
+            true => !is_at_url(it) || !is_etcd(running) || self.is_leader_at(url),
+            false => !is_at_url(it) && !self.known.contains(&it.id),
+        })
     }
 
     /// Empty members that were bootstrapped with the old flags have this cluster's ID too, and do not count,
@@ -281,15 +298,15 @@ impl<'a> FormerPeers<'a> {
 
     /// Whether the etcd at this peer URL is the leader, from the request with which a follower forwards a lease
     /// renewal. The empty body names lease 0, which never exists. Only a leader looks for it.
-    fn is_leader_at(&self, url: &str) -> Result<bool, String> {
+    fn is_leader_at(&self, url: &str) -> bool {
         let request = Request {
             method: "POST",
             path: "/leases",
             content_type: "application/protobuf",
             body: b"",
         };
-        let renew = || self.send(&[url.to_owned()], &request).remove(0);
-        await_leadership(renew, self.timeout, BUSY_WAIT)
+        let answer = self.send(&[url.to_owned()], &request).pop().and_then(Result::ok);
+        answer.is_some_and(|it| it.body.starts_with(b"lease not found"))
     }
 
     /// The revision of the etcd at this peer URL, from the request that etcd's corruption check sends. It asks
@@ -299,28 +316,6 @@ impl<'a> FormerPeers<'a> {
         let request = Request { method: "GET", path, content_type: "application/json", body };
         let answer = self.send(&[url.to_owned()], &request).pop()?.ok()?;
         serde_json::from_slice::<Value>(&answer.body).ok()?["header"]["revision"].as_i64()
-    }
-}
-
-/// Repeats the lease renewal until etcd responds as the leader. One that has just started is not elected yet, so a
-/// denial counts only after `election_wait`. One that is applying a slow entry responds with 408, which denies
-/// nothing.
-fn await_leadership(
-    mut renew: impl FnMut() -> Result<HttpAnswer, String>,
-    election_wait: Duration,
-    busy_wait: Duration,
-) -> Result<bool, String> {
-    let began = Instant::now();
-    loop {
-        let (result, wait) = match renew() {
-            Ok(answer) if answer.body.starts_with(b"lease not found") => return Ok(true),
-            Ok(answer) if answer.status == 408 => (Err("it is too busy".into()), busy_wait),
-            result => (result.map(|_| false), election_wait),
-        };
-        if began.elapsed() >= wait {
-            return result;
-        }
-        std::thread::sleep(PAUSE);
     }
 }
 
@@ -339,26 +334,6 @@ fn has_continued(members: &[Member], known: &BTreeSet<MemberId>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_busy_etcd_is_never_taken_for_a_follower() {
-        let (busy, follower) = ((408, "timed out"), (400, "not a primary lessor"));
-        let leader = (404, "lease not found\n");
-        let (no_wait, long_wait) = (Duration::ZERO, Duration::MAX);
-        let result = |responses: &[(u16, &str)], election_wait, busy_wait| {
-            let mut responses = responses.iter();
-            let renew = || {
-                let &(status, body) = responses.next().ok_or("connection refused")?;
-                Ok(HttpAnswer { status, headers: Vec::new(), body: body.into() })
-            };
-            await_leadership(renew, election_wait, busy_wait)
-        };
-        assert_eq!(result(&[busy, leader], no_wait, long_wait), Ok(true));
-        assert_eq!(result(&[busy, follower], no_wait, long_wait), Ok(false));
-        assert_eq!(result(&[follower, leader], long_wait, no_wait), Ok(true));
-        assert_eq!(result(&[busy], no_wait, no_wait), Err("it is too busy".into()));
-        assert_eq!(result(&[], no_wait, long_wait), Err("connection refused".into()));
-    }
 
     #[test]
     fn an_etcd_that_has_only_missed_this_member_has_not_continued_without_it() {

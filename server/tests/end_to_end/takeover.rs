@@ -3,8 +3,10 @@
 use std::path::Path;
 use std::process::Command;
 
+use quorra::transport::client::{self, Request};
+
 use crate::api::Api;
-use crate::cluster::{Cluster, Member, free_urls, wait_for};
+use crate::cluster::{Cluster, Member, PATIENCE, free_urls, wait_for};
 use crate::data_directory::{ETCD, has_etcd, put};
 use crate::etcdctl::etcdctl;
 
@@ -309,15 +311,33 @@ fn an_etcd_with_this_members_id_prevents_a_forced_takeover_unless_it_is_empty() 
     first.add_flags(&["--force-new-cluster".to_owned()]);
     first.start_as(ETCD);
     put(first, "forced by etcd, with a lower revision");
-    for has_leader in [true, false] {
-        if !has_leader {
-            member_command(first, &["add", "absent", &format!("--peer-urls={}", urls[2])]);
-            wait_for("etcd to lose its leader", || (!first.is_healthy()).then_some(()));
-        }
+    let mut is_refusal_stored = |reason| {
         replace_data(&mut host, &saved);
         force(&mut host);
-        assert_refused(&mut host, "continues this cluster without this member");
-    }
+        assert_refused(&mut host, reason);
+        host.data_dir.join("member/takeover-contested").exists()
+    };
+    assert!(is_refusal_stored("continues this cluster without this member"));
+
+    member_command(first, &["add", "absent", &format!("--peer-urls={}", urls[2])]);
+    wait_for("etcd to lose its leader", || {
+        let metrics = first.get("/metrics").ok()?.body;
+        String::from_utf8_lossy(&metrics).contains("etcd_server_has_leader 0").then_some(())
+    });
+    assert!(is_refusal_stored("continues this cluster without this member"));
+
+    // Forced again and not elected yet, it looks like a member that is still joining.
+    first.kill();
+    first.add_flags(
+        &["--election-timeout=50000", "--initial-election-tick-advance=false"].map(String::from),
+    );
+    first.start_as(ETCD);
+    wait_for("etcd to list only itself", || {
+        let request = Request { method: "GET", path: "/members", content_type: "", body: b"" };
+        let list = client::exchange_by(None, &first.peer, &request, PATIENCE).ok()?.body;
+        serde_json::from_slice::<[serde_json::Value; 1]>(&list).ok()
+    });
+    assert!(!is_refusal_stored("is none of the other members that it lists"));
 }
 
 #[test]
