@@ -20,7 +20,7 @@ pub(crate) fn check_not_etcd(
     tls: Option<&ClientTls>,
 ) -> Result<(), String> {
     let probe = Request { method: "GET", path: "/raft/probing", content_type: "", body: b"" };
-    let ask = || ask_peers(peers, &probe, config.local_address, tls, PEER_TIMEOUT);
+    let ask = || ask_peers(peers, &probe, "", config.local_address, tls, PEER_TIMEOUT);
     if first.members.is_empty() && ask().iter().flatten().any(|answer| answer.status == 200) {
         let text = "incompatible with current running cluster: its members run etcd, and etcd and \
                     Quorra members cannot be in one cluster. To migrate, restore a snapshot on all \

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use quorra_core::identity::{ClusterId, MemberId};
-use quorra_core::store::membership::Member;
+use quorra_net::api::VERSION;
 use quorra_net::host::Listener;
 use quorra_net::procedures::{Answer, Found, HttpAnswer, PeerSurvey, Running};
 use serde_json::Value;
@@ -40,16 +40,11 @@ const PAUSE: Duration = Duration::from_millis(200);
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Conflict {
     #[error(
-        "etcd's data was not taken over, because most of the other voters still run, at {0}. Stop all \
-         members, and start only the last leader with --force-new-cluster"
+        "etcd's data was not taken over, because most of the other voters still run, at {0}. If they \
+         serve clients, save a snapshot first. Then stop all members, and start only the last leader \
+         with --force-new-cluster"
     )]
     Running(String),
-    #[error(
-        "etcd's data was not taken over, because the etcd at {0} is none of the other members that it \
-         lists. It was forced on a copy of this member's data, or has not finished joining. Stop it, \
-         save a snapshot of it if it has served, and start again"
-    )]
-    Unidentified(String),
     #[error(
         "etcd's data was not taken over, because {reason}. Only one side may continue, and each may have \
          writes that the other lacks. If neither has served since the failure, the last leader has the \
@@ -64,15 +59,13 @@ pub(crate) enum Conflict {
 /// What the former peers have responded.
 struct Responses {
     survey: PeerSurvey,
-    /// Why each of these URLs has not responded.
+    /// Why each of these URLs cannot be checked.
     errors: BTreeMap<String, String>,
     /// The URLs of members that have lost their data and were bootstrapped again, which gave them this cluster's
     /// ID.
     bootstrapped: Vec<String>,
     /// The URLs of etcd members that continue the cluster without this member.
     detached: Vec<String>,
-    /// The URL of an etcd that may run with this member's ID, but is not the leader.
-    unidentified: Option<String>,
 }
 
 impl Responses {
@@ -195,8 +188,6 @@ impl<'a> FormerPeers<'a> {
             let reason = "an earlier start found that another member was forced too, or continued \
                           without this one";
             Err(contested(reason.into()))
-        } else if let Some(url) = &responses.unidentified {
-            Err(Conflict::Unidentified(url.clone()))
         } else if survey.has_running_majority() {
             Err(Conflict::Running(survey.urls(&[Found::Intact]).unwrap_or_default()))
         } else {
@@ -210,81 +201,111 @@ impl<'a> FormerPeers<'a> {
             errors: BTreeMap::new(),
             bootstrapped: Vec::new(),
             detached: Vec::new(),
-            unidentified: None,
         };
         let request = Request { method: "GET", path: "/members", content_type: "", body: b"" };
         while let Some(urls) = responses.survey.uncontacted() {
-            for (url, result) in urls.iter().zip(self.send(&urls, &request)) {
-                let found = self.classify(url, &result, &mut responses);
+            for (url, result) in urls.iter().zip(self.send(&urls, &request, "")) {
+                let found = self.classify(url, &result, &mut responses).unwrap_or_else(|reason| {
+                    responses.errors.insert(url.clone(), reason);
+                    Found::Nothing
+                });
                 responses.survey.record(url.clone(), found, &result);
             }
         }
         responses
     }
 
-    fn send(&self, urls: &[String], request: &Request<'_>) -> Vec<Result<HttpAnswer, String>> {
-        ask_peers(urls, request, self.config.local_address, self.tls.dialing.as_ref(), self.timeout)
+    fn send(
+        &self,
+        urls: &[String],
+        request: &Request<'_>,
+        headers: &str,
+    ) -> Vec<Result<HttpAnswer, String>> {
+        let (source, tls) = (self.config.local_address, self.tls.dialing.as_ref());
+        ask_peers(urls, request, headers, source, tls, self.timeout)
     }
 
-    /// What runs at this URL. Adds the details to `responses`.
+    /// What runs at this URL, or why it cannot be checked. Adds the details to `responses`.
     fn classify(
         &self,
         url: &str,
         result: &Result<HttpAnswer, String>,
         responses: &mut Responses,
-    ) -> Found {
-        let answer = match result {
-            Ok(answer) => answer,
-            Err(reason) => {
-                responses.errors.insert(url.to_owned(), reason.clone());
-                return Found::Nothing;
-            }
-        };
-        let takeover = answer.header(TAKEOVER).and_then(|it| it.split_once('/'));
+    ) -> Result<Found, String> {
+        let takeover = result.as_ref()?.header(TAKEOVER).and_then(|it| it.split_once('/'));
         let running = match (takeover, Answer::read(result)) {
             (Some((_, nonce)), _) if nonce == self.nonce.to_string() => {
-                return Found::ThisProcess;
+                return Ok(Found::ThisProcess);
             }
             (Some((cluster, _)), _) if cluster == self.cluster.to_string() => {
-                return Found::Forcing;
+                return Ok(Found::Forcing);
             }
             (_, Answer::Member(it)) if it.cluster == self.cluster && !it.is_withdrawn => it,
-            _ => return Found::Other,
+            _ => return Ok(Found::Other),
         };
         let own = running.members.iter().find(|it| it.id == self.own);
-        let has_own_id = own.is_some() && self.is_none_of_the_others(url, &running);
+        let has_own_id = own.is_some() && self.is_forced_copy(url, &running)?;
         let has_published = !has_own_id && own.is_some_and(|it| !it.client_urls.is_empty());
         if !has_published && !self.has_data(url, &running) {
             responses.bootstrapped.push(url.to_owned());
-            return Found::Other;
+            return Ok(Found::Other);
         }
-        // An etcd that is still joining can list this member as its only voter too, but is not the leader.
-        let has_no_other_voter =
-            running.members.iter().all(|it| it.id == self.own || it.is_learner);
-        if has_own_id && has_no_other_voter && is_etcd(&running) && !self.is_leader_at(url) {
-            responses.unidentified = Some(url.to_owned());
-            return Found::Other;
-        }
-        let is_detached = own.is_none() && has_continued(&running.members, &self.known);
-        if is_etcd(&running) && (has_own_id || is_detached) {
+        if is_etcd(&running)
+            && (has_own_id || own.is_none() && self.has_continued(url, &running)?)
+        {
             responses.detached.push(url.to_owned());
         }
-        match has_own_id || own.is_none() && !is_etcd(&running) {
+        Ok(match has_own_id || own.is_none() && !is_etcd(&running) {
             true => Found::Successor,
             false => Found::Intact,
+        })
+    }
+
+    /// Whether the sender at `url`, which lists this member, was forced on a copy of this member's data. It then
+    /// has this member's ID, and lists none of the former voters. The flag of etcd 3.4 can leave learners in the
+    /// list.
+    fn is_forced_copy(&self, url: &str, running: &Running) -> Result<bool, String> {
+        let mut others = running.members.iter().filter(|it| it.id != self.own && !it.is_learner);
+        if others.clone().any(|it| self.known.contains(&it.id)) {
+            return Ok(false);
+        }
+        match is_etcd(running) {
+            true => self.runs_as(url, self.own),
+            false => Ok(!others.any(|it| it.peer_urls.iter().any(|it| it == url))),
         }
     }
 
-    /// Whether the sender at `url` can be none of the other members in its list. That leaves this member's ID, as
-    /// on a forced copy of its data.
-    fn is_none_of_the_others(&self, url: &str, running: &Running) -> bool {
-        let is_at_url = |it: &Member| it.peer_urls.iter().any(|it| it == url);
-        let mut others = running.members.iter().filter(|it| it.id != self.own);
-        others.all(|it| match it.is_learner {
-            // The flag of etcd 3.4 can leave a learner in the list, but a learner is never the leader.
-            true => !is_at_url(it) || !is_etcd(running) || self.is_leader_at(url),
-            false => !is_at_url(it) && !self.known.contains(&it.id),
-        })
+    /// Whether the etcd at `url`, which does not list this member, continues the cluster without it. That is so if
+    /// it lists a newer member, or is the only voter itself. Otherwise it may only have missed the addition of this
+    /// member.
+    fn has_continued(&self, url: &str, running: &Running) -> Result<bool, String> {
+        if running.members.iter().any(|it| !self.known.contains(&it.id)) {
+            return Ok(true);
+        }
+        match Vec::from_iter(running.members.iter().filter(|it| !it.is_learner))[..] {
+            [voter] => self.runs_as(url, voter.id),
+            _ => Ok(false),
+        }
+    }
+
+    /// Whether the etcd at `url` has the ID `listed`, which is in its member list. The URL does not tell: data can
+    /// be copied to another address, and a member that is still joining does not list itself.
+    ///
+    /// This requests a Raft stream from `listed`. etcd has a peer for each listed member except itself. It looks
+    /// for that peer before it checks the recipient, which is left out, so no stream is ever opened.
+    fn runs_as(&self, url: &str, listed: MemberId) -> Result<bool, String> {
+        let path = format!("/raft/stream/message/{:x}", listed.0);
+        let request = Request { method: "GET", path: &path, content_type: "", body: b"" };
+        let headers =
+            format!("X-Etcd-Cluster-ID: {:x}\r\nX-Server-Version: {VERSION}\r\n", self.cluster.0);
+        let answer = self.send(&[url.to_owned()], &request, &headers).remove(0)?;
+        match String::from_utf8_lossy(&answer.body).trim_end() {
+            "error sender not found" => Ok(true),
+            "to field mismatch" | "removed member" => Ok(false),
+            // Before 0.3.0, its member list looks like etcd's. It has taken over this cluster's data.
+            text if text.contains("runs Quorra") => Ok(true),
+            _ => Err(format!("GET {path} has returned status {}", answer.status)),
+        }
     }
 
     /// Empty members that were bootstrapped with the old flags have this cluster's ID too, and do not count,
@@ -296,61 +317,16 @@ impl<'a> FormerPeers<'a> {
                 && !(self.has_v3_writes && self.revision_at(url) == Some(EMPTY_REVISION))
     }
 
-    /// Whether the etcd at this peer URL is the leader, from the request with which a follower forwards a lease
-    /// renewal. The empty body names lease 0, which never exists. Only a leader looks for it.
-    fn is_leader_at(&self, url: &str) -> bool {
-        let request = Request {
-            method: "POST",
-            path: "/leases",
-            content_type: "application/protobuf",
-            body: b"",
-        };
-        let answer = self.send(&[url.to_owned()], &request).pop().and_then(Result::ok);
-        answer.is_some_and(|it| it.body.starts_with(b"lease not found"))
-    }
-
     /// The revision of the etcd at this peer URL, from the request that etcd's corruption check sends. It asks
     /// for the newest hash, because any other revision can fail, and etcd 3.4 then panics in its handler.
     fn revision_at(&self, url: &str) -> Option<i64> {
         let (path, body) = ("/members/hashkv", br#"{"revision":0}"#);
         let request = Request { method: "GET", path, content_type: "application/json", body };
-        let answer = self.send(&[url.to_owned()], &request).pop()?.ok()?;
+        let answer = self.send(&[url.to_owned()], &request, "").pop()?.ok()?;
         serde_json::from_slice::<Value>(&answer.body).ok()?["header"]["revision"].as_i64()
     }
 }
 
 fn is_etcd(running: &Running) -> bool {
     running.applied.is_none()
-}
-
-/// Whether the list of an etcd, which lacks this member, shows that the cluster has continued without it. A
-/// forced etcd lists only itself and the voters that were added since. With any other list, that etcd may only
-/// have missed the addition of this member. `known` is [`FormerPeers::known`].
-fn has_continued(members: &[Member], known: &BTreeSet<MemberId>) -> bool {
-    let mut voters = members.iter().filter(|it| !it.is_learner);
-    voters.clone().count() == 1 || voters.any(|it| !known.contains(&it.id))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_etcd_that_has_only_missed_this_member_has_not_continued_without_it() {
-        let known = BTreeSet::from([1, 2, 3].map(MemberId));
-        let continued = |ids: &[u64]| {
-            let voter = |id: &u64| Member {
-                id: MemberId(*id),
-                name: String::new(),
-                peer_urls: Vec::new(),
-                client_urls: Vec::new(),
-                is_learner: false,
-            };
-            has_continued(&Vec::from_iter(ids.iter().map(voter)), &known)
-        };
-        assert!(continued(&[1]));
-        assert!(continued(&[1, 4]), "this member never knew voter 4");
-        assert!(!continued(&[1, 2]));
-        assert!(!continued(&[1, 2, 3]));
-    }
 }

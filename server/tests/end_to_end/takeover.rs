@@ -82,15 +82,50 @@ fn id_of(member: &Member, via: &Member) -> String {
     line.split(',').next().expect("the ID comes first").to_owned()
 }
 
-/// Adds an etcd member through the first of `members`, and writes through the new one.
-fn join(added: &mut Member, members: &[&Member]) {
-    member_command(members[0], &["add", &added.name, &format!("--peer-urls={}", added.peer)]);
+/// Adds an etcd member through the first of `members`, and starts it. `flag` is one of `member add`.
+fn add(added: &mut Member, members: &[&Member], flag: &str) {
+    member_command(members[0], &["add", &added.name, &format!("--peer-urls={}", added.peer), flag]);
     let peers =
         members.iter().copied().chain([&*added]).map(|it| format!("{}={}", it.name, it.peer));
     let peers = format!("--initial-cluster={}", Vec::from_iter(peers).join(","));
     added.add_flags(&[peers, "--initial-cluster-state=existing".to_owned()]);
     added.start_as(ETCD);
+}
+
+/// Adds a voter, and writes through it.
+fn join(added: &mut Member, members: &[&Member]) {
+    add(added, members, "--learner=false");
     put(added, "with the new member");
+}
+
+/// Waits until an etcd lists this many members on its peer port, which it serves without a leader too.
+fn wait_for_list(etcd: &Member, count: usize) {
+    wait_for("etcd's member list", || {
+        let request = Request { method: "GET", path: "/members", content_type: "", body: b"" };
+        let list = client::exchange_by(None, &etcd.peer, &request, PATIENCE).ok()?.body;
+        (serde_json::from_slice::<Vec<serde_json::Value>>(&list).ok()?.len() == count).then_some(())
+    });
+}
+
+/// Makes the next starts of an etcd wait longer for an election than a test takes.
+fn delay_elections(etcd: &mut Member) {
+    etcd.add_flags(
+        &["--election-timeout=50000", "--initial-election-tick-advance=false"].map(String::from),
+    );
+}
+
+/// A running etcd cluster of one voter and one learner, which has caught up.
+fn voter_and_learner(test: &str) -> (Cluster, Member) {
+    let mut cluster = Cluster::new(test, 1).with(&["--strict-reconfig-check=false"]);
+    let urls = free_urls(2);
+    let mut learner = Member::new(cluster.path(), "learner", &urls[0], &urls[1]);
+    let voter = &mut cluster.members[0];
+    voter.start_as(ETCD);
+    put(voter, "by etcd");
+    add(&mut learner, &[voter], "--learner");
+    // A member serves clients once it has applied its own publication.
+    wait_for("the learner to catch up", || learner.json("/version"));
+    (cluster, learner)
 }
 
 fn assert_refused(member: &mut Member, reason: &str) {
@@ -184,13 +219,18 @@ fn a_forced_takeover_is_refused_beside_a_forced_etcd() {
         return;
     }
     let mut cluster = killed_etcd_cluster("takeover-forced-etcd");
-    let [first, second, _] = &mut cluster.members[..] else { unreachable!() };
+    let [first, second, third] = &mut cluster.members[..] else { unreachable!() };
     first.add_flags(&["--force-new-cluster".to_owned()]);
     first.start_as(ETCD);
     put(first, "by the forced etcd");
     force(second);
     assert_refused(second, &format!("the etcd at {} continues this cluster without", first.peer));
     put(first, "later");
+
+    // With a voter that the former members never knew, it no longer lists only itself.
+    member_command(first, &["add", "absent", &format!("--peer-urls={}", free_urls(1)[0])]);
+    force(third);
+    assert_refused(third, &format!("the etcd at {} continues this cluster without", first.peer));
 
     first.kill();
     force(second);
@@ -326,18 +366,81 @@ fn an_etcd_with_this_members_id_prevents_a_forced_takeover_unless_it_is_empty() 
     });
     assert!(is_refusal_stored("continues this cluster without this member"));
 
-    // Forced again and not elected yet, it looks like a member that is still joining.
+    // Forced again and not elected yet, it has the same list as a member that is still joining.
     first.kill();
-    first.add_flags(
-        &["--election-timeout=50000", "--initial-election-tick-advance=false"].map(String::from),
-    );
+    delay_elections(first);
     first.start_as(ETCD);
-    wait_for("etcd to list only itself", || {
-        let request = Request { method: "GET", path: "/members", content_type: "", body: b"" };
-        let list = client::exchange_by(None, &first.peer, &request, PATIENCE).ok()?.body;
-        serde_json::from_slice::<[serde_json::Value; 1]>(&list).ok()
+    wait_for_list(first, 1);
+    assert!(is_refusal_stored("continues this cluster without this member"));
+}
+
+#[test]
+fn a_forced_copy_at_a_learners_address_prevents_a_forced_takeover_but_the_learner_does_not() {
+    if !has_etcd() {
+        return;
+    }
+    let (mut cluster, mut learner) = voter_and_learner("takeover-learner");
+    let saved = cluster.path().join("saved");
+    let voter = &mut cluster.members[0];
+    voter.kill();
+    copy(&voter.data_dir, &saved);
+    force(voter);
+    assert_eq!(value(voter).as_deref(), Some("by etcd"));
+    assert!(!voter.log().contains("cannot be checked"));
+
+    replace_data(voter, &saved);
+    replace_data(&mut learner, &saved);
+    learner.add_flags(&["--force-new-cluster".to_owned()]);
+    delay_elections(&mut learner);
+    learner.start_as(ETCD);
+    wait_for("etcd's peer port", || {
+        let request = Request { method: "GET", path: "/version", content_type: "", body: b"" };
+        client::exchange_by(None, &learner.peer, &request, PATIENCE).ok()
     });
-    assert!(!is_refusal_stored("is none of the other members that it lists"));
+    force(voter);
+    assert_refused(voter, &format!("the etcd at {} continues this cluster", learner.peer));
+}
+
+#[test]
+fn a_learner_that_has_missed_this_members_addition_does_not_prevent_a_forced_takeover() {
+    if !has_etcd() {
+        return;
+    }
+    let (mut cluster, mut learner) = voter_and_learner("takeover-stale-learner");
+    let urls = free_urls(2);
+    let mut added = Member::new(cluster.path(), "added", &urls[0], &urls[1]);
+    let first = &mut cluster.members[0];
+    learner.kill();
+    join(&mut added, &[first, &learner]);
+    first.kill();
+    added.kill();
+
+    // Like a forced etcd, it lists one voter, and not this member.
+    learner.start_as(ETCD);
+    wait_for_list(&learner, 2);
+    force(&mut added);
+    assert_eq!(value(&added).as_deref(), Some("with the new member"));
+    assert!(!added.log().contains(&format!("{}, which cannot be checked", learner.peer)));
+}
+
+#[test]
+fn a_voter_that_has_missed_this_members_addition_does_not_prevent_a_forced_takeover() {
+    if !has_etcd() {
+        return;
+    }
+    let mut cluster = etcd_cluster("takeover-stale-voter");
+    let urls = free_urls(2);
+    let mut added = Member::new(cluster.path(), "added", &urls[0], &urls[1]);
+    let [first, second, stale] = &mut cluster.members[..] else { unreachable!() };
+    stale.kill();
+    put(first, "without the third");
+    join(&mut added, &[first, second, stale]);
+    [first, second, &mut added].into_iter().for_each(Member::kill);
+
+    stale.start_as(ETCD);
+    wait_for_list(stale, 3);
+    force(&mut added);
+    assert_eq!(value(&added).as_deref(), Some("with the new member"));
 }
 
 #[test]

@@ -64,16 +64,18 @@ impl Sockets {
     }
 }
 
-/// Sends a request to each of these peer URLs, all at once.
+/// Sends a request to each of these peer URLs, all at once. Each of the additional `headers` ends with CRLF.
 pub(crate) fn ask_peers(
     urls: &[String],
     request: &Request<'_>,
+    headers: &str,
     source: Option<IpAddr>,
     tls: Option<&ClientTls>,
     timeout: Duration,
 ) -> Vec<Result<HttpAnswer, String>> {
     let ask = |url: &str| {
-        let answer = client::exchange_from(source, tls, &Url::parse(url)?, request, timeout);
+        let answer =
+            client::exchange_from(source, tls, &Url::parse(url)?, request, headers, timeout);
         let HttpResponse { status, headers, body } = answer.map_err(|error| error.to_string())?;
         Ok(HttpAnswer { status, headers, body })
     };
@@ -101,7 +103,7 @@ impl Environment for Sockets {
         timeout: Duration,
     ) -> Vec<Result<HttpAnswer, String>> {
         let request = Request { method, path: target, content_type: "", body: b"" };
-        ask_peers(urls, &request, self.source, self.peer_tls.as_ref(), timeout)
+        ask_peers(urls, &request, "", self.source, self.peer_tls.as_ref(), timeout)
     }
 
     async fn call<A: Message + Default>(

@@ -132,20 +132,23 @@ pub fn exchange_by(
     request: &Request<'_>,
     timeout: Duration,
 ) -> Result<HttpResponse, ClientError> {
-    exchange_from(None, tls, url, request, timeout)
+    exchange_from(None, tls, url, request, "", timeout)
 }
 
-/// Like `exchange_by`, from the local address `source`. With `None`, the OS chooses.
+/// Like `exchange_by`, from the local address `source`. With `None`, the OS chooses. Each of the additional
+/// `headers` ends with CRLF.
 pub(crate) fn exchange_from(
     source: Option<IpAddr>,
     tls: Option<&ClientTls>,
     url: &Url,
     request: &Request<'_>,
+    headers: &str,
     timeout: Duration,
 ) -> Result<HttpResponse, ClientError> {
     let limits = Limits::within(timeout);
     let mut stream = Stream::connect_from(source, url, tls, limits.until_head())?;
-    stream.write_all(&encode(url, request, "Connection: close\r\n"), limits.whole)?;
+    let headers = format!("{headers}Connection: close\r\n");
+    stream.write_all(&encode(url, request, &headers), limits.whole)?;
     let (answer, _) = Incoming::new(&mut stream).answer(request.method == "HEAD", limits)?;
     Ok(answer)
 }
