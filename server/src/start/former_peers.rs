@@ -9,20 +9,18 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorra_core::identity::{ClusterId, MemberId};
-use quorra_net::api::VERSION;
+use quorra_core::identity::MemberId;
+use quorra_core::store::membership::Member;
 use quorra_net::host::Listener;
 use quorra_net::procedures::{Answer, Found, HttpAnswer, PeerSurvey, Running};
-use serde_json::Value;
 
-use crate::bootstrap::replacement::ask_peers;
+use super::etcd_probes::{Inconclusive, Probes, Rejection};
 use crate::flags::Config;
 use crate::reactor::network::MemberTls;
 use crate::reactor::{EarlyProbes, Listening};
 use crate::restore::etcd::Takeover;
 use crate::storage::data_dir::{DataDir, shell_word, write};
 use crate::system::entropy::Entropy;
-use crate::transport::client::Request;
 use crate::transport::urls;
 
 /// A header in the response to `GET /members`, with the value `CLUSTER/NONCE`. Its sender is in a forced
@@ -46,6 +44,12 @@ pub(crate) enum Conflict {
     )]
     Running(String),
     #[error(
+        "etcd's data was not taken over, because the etcd at {0} lists the members that a forced etcd \
+         would, and has not shown whether it is one ({1}). Start again. If this error persists, save a \
+         snapshot of that etcd if it serves clients, and then stop it"
+    )]
+    Unidentified(String, Inconclusive),
+    #[error(
         "etcd's data was not taken over, because {reason}. Only one side may continue, and each may have \
          writes that the other lacks. If neither has served since the failure, the last leader has the \
          newest data. To continue with this member, save a snapshot of any other member that has \
@@ -56,19 +60,63 @@ pub(crate) enum Conflict {
     Contested { reason: String, marker: String },
 }
 
+/// What runs at a peer URL.
+enum Peer {
+    /// The survey needs no more than this.
+    Plain(Found),
+    /// A member that has lost its data and was bootstrapped again, which gave it this cluster's ID.
+    Bootstrapped,
+    /// An etcd that continues the cluster without this member.
+    Detached(Found),
+    /// An etcd with intact data, whose member list is out of date and counts in no quorum.
+    Behind,
+}
+
 /// What the former peers have responded.
 struct Responses {
     survey: PeerSurvey,
-    /// Why each of these URLs cannot be checked.
+    /// Why each of these URLs has not responded.
     errors: BTreeMap<String, String>,
-    /// The URLs of members that have lost their data and were bootstrapped again, which gave them this cluster's
-    /// ID.
+    /// The URLs of each [`Peer::Bootstrapped`].
     bootstrapped: Vec<String>,
-    /// The URLs of etcd members that continue the cluster without this member.
+    /// The URLs of each [`Peer::Detached`].
     detached: Vec<String>,
+    /// An etcd that may have been forced.
+    unidentified: Option<(String, Inconclusive)>,
 }
 
 impl Responses {
+    fn record(
+        &mut self,
+        url: String,
+        peer: Result<Peer, Inconclusive>,
+        mut result: Result<HttpAnswer, String>,
+    ) {
+        if let Err(reason) = &result {
+            self.errors.insert(url.clone(), reason.clone());
+        }
+        let found = match peer {
+            Ok(Peer::Plain(found)) => found,
+            Ok(Peer::Bootstrapped) => {
+                self.bootstrapped.push(url.clone());
+                Found::Other
+            }
+            Ok(Peer::Detached(found)) => {
+                self.detached.push(url.clone());
+                found
+            }
+            Ok(Peer::Behind) => {
+                result = Err("its member list is out of date".into());
+                Found::Intact
+            }
+            Err(reason) => {
+                self.unidentified = Some((url.clone(), reason));
+                Found::Other
+            }
+        };
+        self.survey.record(url, found, &result);
+    }
+
     /// Describes the peers that continue the cluster without this member.
     fn continuation(&self) -> Option<String> {
         if !self.detached.is_empty() {
@@ -102,9 +150,7 @@ impl Responses {
 
 /// The members that a takeover would remove.
 pub(super) struct FormerPeers<'a> {
-    config: &'a Config,
-    tls: &'a MemberTls,
-    cluster: ClusterId,
+    probes: Probes<'a>,
     own: MemberId,
     has_v3_writes: bool,
     is_alone: bool,
@@ -114,7 +160,6 @@ pub(super) struct FormerPeers<'a> {
     known: BTreeSet<MemberId>,
     marker: PathBuf,
     nonce: u64,
-    timeout: Duration,
 }
 
 impl<'a> FormerPeers<'a> {
@@ -123,7 +168,7 @@ impl<'a> FormerPeers<'a> {
     pub(super) fn new(
         takeover: &Takeover,
         directory: &DataDir,
-        config: &'a Config,
+        config: &Config,
         tls: &'a MemberTls,
         read_time: Duration,
     ) -> io::Result<Self> {
@@ -132,9 +177,12 @@ impl<'a> FormerPeers<'a> {
         let own = own.expect("a removed member's data is refused");
         let stored = takeover.left_behind().iter().chain([own]).cloned().collect();
         Ok(Self {
-            config,
-            tls,
-            cluster: bootstrap.cluster,
+            probes: Probes {
+                cluster: bootstrap.cluster,
+                source: config.local_address,
+                tls: tls.dialing.as_ref(),
+                timeout: TIMEOUT_MIN + read_time,
+            },
             own: own.id,
             has_v3_writes: takeover.revision() > EMPTY_REVISION,
             is_alone: takeover.left_behind().is_empty(),
@@ -142,7 +190,6 @@ impl<'a> FormerPeers<'a> {
             known: takeover.removed().clone(),
             marker: directory.target().member.join(CONTESTED),
             nonce: Entropy::open()?.seed()?,
-            timeout: TIMEOUT_MIN + read_time,
         })
     }
 
@@ -156,8 +203,9 @@ impl<'a> FormerPeers<'a> {
         if self.is_alone {
             return install();
         }
-        let response =
-            self.survey.response(&format!("{TAKEOVER}: {}/{}\r\n", self.cluster, self.nonce));
+        let response = self
+            .survey
+            .response(&format!("{TAKEOVER}: {}/{}\r\n", self.probes.cluster, self.nonce));
         let peer_ports = listeners.iter_mut().filter(|it| it.kind() == Listener::Peer);
         let probes = EarlyProbes::serving(peer_ports, Some(response));
         probes.during("this member takes over etcd's data", || {
@@ -188,6 +236,8 @@ impl<'a> FormerPeers<'a> {
             let reason = "an earlier start found that another member was forced too, or continued \
                           without this one";
             Err(contested(reason.into()))
+        } else if let Some((url, reason)) = responses.unidentified {
+            Err(Conflict::Unidentified(url, reason))
         } else if survey.has_running_majority() {
             Err(Conflict::Running(survey.urls(&[Found::Intact]).unwrap_or_default()))
         } else {
@@ -201,111 +251,86 @@ impl<'a> FormerPeers<'a> {
             errors: BTreeMap::new(),
             bootstrapped: Vec::new(),
             detached: Vec::new(),
+            unidentified: None,
         };
-        let request = Request { method: "GET", path: "/members", content_type: "", body: b"" };
         while let Some(urls) = responses.survey.uncontacted() {
-            for (url, result) in urls.iter().zip(self.send(&urls, &request, "")) {
-                let found = self.classify(url, &result, &mut responses).unwrap_or_else(|reason| {
-                    responses.errors.insert(url.clone(), reason);
-                    Found::Nothing
-                });
-                responses.survey.record(url.clone(), found, &result);
+            let results = self.probes.member_lists(&urls);
+            for (url, result) in urls.into_iter().zip(results) {
+                let peer = self.classify(&url, &result);
+                responses.record(url, peer, result);
             }
         }
         responses
     }
 
-    fn send(
-        &self,
-        urls: &[String],
-        request: &Request<'_>,
-        headers: &str,
-    ) -> Vec<Result<HttpAnswer, String>> {
-        let (source, tls) = (self.config.local_address, self.tls.dialing.as_ref());
-        ask_peers(urls, request, headers, source, tls, self.timeout)
-    }
-
-    /// What runs at this URL, or why it cannot be checked. Adds the details to `responses`.
+    /// What runs at this URL, from its response to `GET /members`.
     fn classify(
         &self,
         url: &str,
         result: &Result<HttpAnswer, String>,
-        responses: &mut Responses,
-    ) -> Result<Found, String> {
-        let takeover = result.as_ref()?.header(TAKEOVER).and_then(|it| it.split_once('/'));
-        let running = match (takeover, Answer::read(result)) {
-            (Some((_, nonce)), _) if nonce == self.nonce.to_string() => {
-                return Ok(Found::ThisProcess);
+    ) -> Result<Peer, Inconclusive> {
+        let Ok(answer) = result else { return Ok(Peer::Plain(Found::Nothing)) };
+        let takeover = answer.header(TAKEOVER).and_then(|it| it.split_once('/'));
+        let cluster = self.probes.cluster;
+        let found = match (takeover, Answer::read(result)) {
+            (Some((_, nonce)), _) if nonce == self.nonce.to_string() => Found::ThisProcess,
+            (Some((theirs, _)), _) if theirs == cluster.to_string() => Found::Forcing,
+            (_, Answer::Member(it)) if it.cluster == cluster && !it.is_withdrawn => {
+                return self.classify_member(url, &it);
             }
-            (Some((cluster, _)), _) if cluster == self.cluster.to_string() => {
-                return Ok(Found::Forcing);
-            }
-            (_, Answer::Member(it)) if it.cluster == self.cluster && !it.is_withdrawn => it,
-            _ => return Ok(Found::Other),
+            _ => Found::Other,
         };
+        Ok(Peer::Plain(found))
+    }
+
+    /// Classifies a member that has this cluster's ID.
+    fn classify_member(&self, url: &str, running: &Running) -> Result<Peer, Inconclusive> {
         let own = running.members.iter().find(|it| it.id == self.own);
-        let has_own_id = own.is_some() && self.is_forced_copy(url, &running)?;
+        let has_own_id = own.is_some() && self.is_forced_copy(url, running)?;
         let has_published = !has_own_id && own.is_some_and(|it| !it.client_urls.is_empty());
-        if !has_published && !self.has_data(url, &running) {
-            responses.bootstrapped.push(url.to_owned());
-            return Ok(Found::Other);
-        }
-        if is_etcd(&running)
-            && (has_own_id || own.is_none() && self.has_continued(url, &running)?)
-        {
-            responses.detached.push(url.to_owned());
-        }
-        Ok(match has_own_id || own.is_none() && !is_etcd(&running) {
-            true => Found::Successor,
-            false => Found::Intact,
+        // Until an etcd has caught up and published its client URLs, its list is that of `--initial-cluster`, in
+        // which learners look like voters.
+        let is_joining = |it: &Member| is_at(it, url) && it.client_urls.is_empty();
+        Ok(match is_etcd(running) {
+            _ if !has_published && !self.has_data(url, running) => Peer::Bootstrapped,
+            true if has_own_id => Peer::Detached(Found::Successor),
+            true if own.is_none() => self.classify_etcd_without_own(url, &running.members)?,
+            true if running.members.iter().any(is_joining) => Peer::Behind,
+            false if has_own_id || own.is_none() => Peer::Plain(Found::Successor),
+            _ => Peer::Plain(Found::Intact),
         })
     }
 
     /// Whether the sender at `url`, which lists this member, was forced on a copy of this member's data. It then
-    /// has this member's ID, and lists none of the former voters. The flag of etcd 3.4 can leave learners in the
-    /// list.
-    fn is_forced_copy(&self, url: &str, running: &Running) -> Result<bool, String> {
+    /// has this member's ID, and lists none of the other former voters. The flag of etcd 3.4 can leave learners in
+    /// the list.
+    fn is_forced_copy(&self, url: &str, running: &Running) -> Result<bool, Inconclusive> {
         let mut others = running.members.iter().filter(|it| it.id != self.own && !it.is_learner);
         if others.clone().any(|it| self.known.contains(&it.id)) {
             return Ok(false);
         }
         match is_etcd(running) {
-            true => self.runs_as(url, self.own),
-            false => Ok(!others.any(|it| it.peer_urls.iter().any(|it| it == url))),
+            true => self.probes.runs_as(url, self.own, &running.members),
+            false => Ok(!others.any(|it| is_at(it, url))),
         }
     }
 
-    /// Whether the etcd at `url`, which does not list this member, continues the cluster without it. That is so if
-    /// it lists a newer member, or is the only voter itself. Otherwise it may only have missed the addition of this
-    /// member.
-    fn has_continued(&self, url: &str, running: &Running) -> Result<bool, String> {
-        if running.members.iter().any(|it| !self.known.contains(&it.id)) {
-            return Ok(true);
-        }
-        match Vec::from_iter(running.members.iter().filter(|it| !it.is_learner))[..] {
-            [voter] => self.runs_as(url, voter.id),
-            _ => Ok(false),
-        }
-    }
-
-    /// Whether the etcd at `url` has the ID `listed`, which is in its member list. The URL does not tell: data can
-    /// be copied to another address, and a member that is still joining does not list itself.
-    ///
-    /// This requests a Raft stream from `listed`. etcd has a peer for each listed member except itself. It looks
-    /// for that peer before it checks the recipient, which is left out, so no stream is ever opened.
-    fn runs_as(&self, url: &str, listed: MemberId) -> Result<bool, String> {
-        let path = format!("/raft/stream/message/{:x}", listed.0);
-        let request = Request { method: "GET", path: &path, content_type: "", body: b"" };
-        let headers =
-            format!("X-Etcd-Cluster-ID: {:x}\r\nX-Server-Version: {VERSION}\r\n", self.cluster.0);
-        let answer = self.send(&[url.to_owned()], &request, &headers).remove(0)?;
-        match String::from_utf8_lossy(&answer.body).trim_end() {
-            "error sender not found" => Ok(true),
-            "to field mismatch" | "removed member" => Ok(false),
-            // Before 0.3.0, its member list looks like etcd's. It has taken over this cluster's data.
-            text if text.contains("runs Quorra") => Ok(true),
-            _ => Err(format!("GET {path} has returned status {}", answer.status)),
-        }
+    /// Classifies an etcd whose `list` lacks this member. It continues the cluster if it has removed this member,
+    /// lists a member that this member's data never had, or is its own only voter. Otherwise it has missed the
+    /// addition of this member.
+    fn classify_etcd_without_own(&self, url: &str, list: &[Member]) -> Result<Peer, Inconclusive> {
+        let rejection = self.probes.rejection(url, self.own);
+        let has_continued = rejection == Ok(Rejection::Removed)
+            || list.iter().any(|it| !self.known.contains(&it.id))
+            || match Vec::from_iter(list.iter().filter(|it| !it.is_learner))[..] {
+                [voter] => self.probes.runs_as(url, voter.id, list)?,
+                _ => false,
+            };
+        Ok(match rejection {
+            _ if has_continued => Peer::Detached(Found::Intact),
+            Ok(Rejection::NoPeer) => Peer::Behind,
+            _ => Peer::Plain(Found::Intact),
+        })
     }
 
     /// Empty members that were bootstrapped with the old flags have this cluster's ID too, and do not count,
@@ -314,17 +339,12 @@ impl<'a> FormerPeers<'a> {
     fn has_data(&self, url: &str, running: &Running) -> bool {
         running.was_restored
             || is_etcd(running)
-                && !(self.has_v3_writes && self.revision_at(url) == Some(EMPTY_REVISION))
+                && !(self.has_v3_writes && self.probes.revision(url) == Some(EMPTY_REVISION))
     }
+}
 
-    /// The revision of the etcd at this peer URL, from the request that etcd's corruption check sends. It asks
-    /// for the newest hash, because any other revision can fail, and etcd 3.4 then panics in its handler.
-    fn revision_at(&self, url: &str) -> Option<i64> {
-        let (path, body) = ("/members/hashkv", br#"{"revision":0}"#);
-        let request = Request { method: "GET", path, content_type: "application/json", body };
-        let answer = self.send(&[url.to_owned()], &request, "").pop()?.ok()?;
-        serde_json::from_slice::<Value>(&answer.body).ok()?["header"]["revision"].as_i64()
-    }
+fn is_at(member: &Member, url: &str) -> bool {
+    member.peer_urls.iter().any(|it| it == url)
 }
 
 fn is_etcd(running: &Running) -> bool {

@@ -5,6 +5,7 @@
 mod context;
 mod conversion;
 mod dev;
+mod etcd_probes;
 mod former_peers;
 mod notices;
 mod operations;

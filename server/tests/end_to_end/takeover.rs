@@ -82,19 +82,19 @@ fn id_of(member: &Member, via: &Member) -> String {
     line.split(',').next().expect("the ID comes first").to_owned()
 }
 
-/// Adds an etcd member through the first of `members`, and starts it. `flag` is one of `member add`.
+/// Adds an etcd member through the first of `members`, and gives it its flags. `flag` is one of `member add`.
 fn add(added: &mut Member, members: &[&Member], flag: &str) {
     member_command(members[0], &["add", &added.name, &format!("--peer-urls={}", added.peer), flag]);
     let peers =
         members.iter().copied().chain([&*added]).map(|it| format!("{}={}", it.name, it.peer));
     let peers = format!("--initial-cluster={}", Vec::from_iter(peers).join(","));
     added.add_flags(&[peers, "--initial-cluster-state=existing".to_owned()]);
-    added.start_as(ETCD);
 }
 
 /// Adds a voter, and writes through it.
 fn join(added: &mut Member, members: &[&Member]) {
     add(added, members, "--learner=false");
+    added.start_as(ETCD);
     put(added, "with the new member");
 }
 
@@ -104,6 +104,13 @@ fn wait_for_list(etcd: &Member, count: usize) {
         let request = Request { method: "GET", path: "/members", content_type: "", body: b"" };
         let list = client::exchange_by(None, &etcd.peer, &request, PATIENCE).ok()?.body;
         (serde_json::from_slice::<Vec<serde_json::Value>>(&list).ok()?.len() == count).then_some(())
+    });
+}
+
+fn wait_for_loss_of_leader(etcd: &Member) {
+    wait_for("etcd to lose its leader", || {
+        let metrics = etcd.get("/metrics").ok()?.body;
+        String::from_utf8_lossy(&metrics).contains("etcd_server_has_leader 0").then_some(())
     });
 }
 
@@ -123,6 +130,7 @@ fn voter_and_learner(test: &str) -> (Cluster, Member) {
     voter.start_as(ETCD);
     put(voter, "by etcd");
     add(&mut learner, &[voter], "--learner");
+    learner.start_as(ETCD);
     // A member serves clients once it has applied its own publication.
     wait_for("the learner to catch up", || learner.json("/version"));
     (cluster, learner)
@@ -235,6 +243,22 @@ fn a_forced_takeover_is_refused_beside_a_forced_etcd() {
     first.kill();
     force(second);
     assert_refused(second, "an earlier start found");
+}
+
+#[test]
+fn a_removed_member_is_not_forced_beside_a_member_that_knows_of_its_removal() {
+    if !has_etcd() {
+        return;
+    }
+    let mut cluster = etcd_cluster("takeover-removed");
+    let [first, second, removed] = &mut cluster.members[..] else { unreachable!() };
+    removed.kill();
+    put(first, "without the third");
+    member_command(first, &["remove", &id_of(removed, first)]);
+    put(first, "after the removal");
+    second.kill();
+    force(removed);
+    assert_refused(removed, &format!("the etcd at {} continues this cluster without", first.peer));
 }
 
 #[test]
@@ -360,18 +384,15 @@ fn an_etcd_with_this_members_id_prevents_a_forced_takeover_unless_it_is_empty() 
     assert!(is_refusal_stored("continues this cluster without this member"));
 
     member_command(first, &["add", "absent", &format!("--peer-urls={}", urls[2])]);
-    wait_for("etcd to lose its leader", || {
-        let metrics = first.get("/metrics").ok()?.body;
-        String::from_utf8_lossy(&metrics).contains("etcd_server_has_leader 0").then_some(())
-    });
+    wait_for_loss_of_leader(first);
     assert!(is_refusal_stored("continues this cluster without this member"));
 
-    // Forced again and not elected yet, it has the same list as a member that is still joining.
+    // Forced again and not elected yet, it responds like a half-joined member that is stopping.
     first.kill();
     delay_elections(first);
     first.start_as(ETCD);
     wait_for_list(first, 1);
-    assert!(is_refusal_stored("continues this cluster without this member"));
+    assert!(!is_refusal_stored("has not shown whether it is one (it is starting or stopping)"));
 }
 
 #[test]
@@ -391,12 +412,8 @@ fn a_forced_copy_at_a_learners_address_prevents_a_forced_takeover_but_the_learne
     replace_data(voter, &saved);
     replace_data(&mut learner, &saved);
     learner.add_flags(&["--force-new-cluster".to_owned()]);
-    delay_elections(&mut learner);
     learner.start_as(ETCD);
-    wait_for("etcd's peer port", || {
-        let request = Request { method: "GET", path: "/version", content_type: "", body: b"" };
-        client::exchange_by(None, &learner.peer, &request, PATIENCE).ok()
-    });
+    put(&learner, "by the forced copy");
     force(voter);
     assert_refused(voter, &format!("the etcd at {} continues this cluster", learner.peer));
 }
@@ -407,20 +424,49 @@ fn a_learner_that_has_missed_this_members_addition_does_not_prevent_a_forced_tak
         return;
     }
     let (mut cluster, mut learner) = voter_and_learner("takeover-stale-learner");
-    let urls = free_urls(2);
+    let urls = free_urls(4);
     let mut added = Member::new(cluster.path(), "added", &urls[0], &urls[1]);
+    let mut last = Member::new(cluster.path(), "last", &urls[2], &urls[3]);
     let first = &mut cluster.members[0];
     learner.kill();
     join(&mut added, &[first, &learner]);
-    first.kill();
+    join(&mut last, &[first, &learner, &added]);
+    put(&added, "with three voters");
+    last.kill();
     added.kill();
 
-    // Like a forced etcd, it lists one voter, and not this member.
+    // Like a forced etcd, it lists one voter, and not this member. That voter runs, but has no quorum.
     learner.start_as(ETCD);
     wait_for_list(&learner, 2);
     force(&mut added);
-    assert_eq!(value(&added).as_deref(), Some("with the new member"));
+    assert_eq!(value(&added).as_deref(), Some("with three voters"));
     assert!(!added.log().contains(&format!("{}, which cannot be checked", learner.peer)));
+}
+
+#[test]
+fn a_learner_that_is_still_joining_is_not_counted_as_a_voter() {
+    if !has_etcd() {
+        return;
+    }
+    let mut cluster = etcd_cluster("takeover-joining-learner");
+    let urls = free_urls(2);
+    let mut learner = Member::new(cluster.path(), "learner", &urls[0], &urls[1]);
+    let [first, second, third] = &mut cluster.members[..] else { unreachable!() };
+    add(&mut learner, &[first, second, third], "--learner");
+    for member in [&*first, second] {
+        put(member, "with a learner");
+    }
+    second.kill();
+    third.kill();
+    wait_for_loss_of_leader(first);
+    learner.start_as(ETCD);
+    wait_for_list(&learner, 4);
+    first.kill();
+
+    second.start_as(ETCD);
+    wait_for_list(second, 4);
+    force(first);
+    assert_eq!(value(first).as_deref(), Some("with a learner"));
 }
 
 #[test]
