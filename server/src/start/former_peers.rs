@@ -64,12 +64,14 @@ pub(crate) enum Conflict {
 enum Peer {
     /// The survey needs no more than this.
     Plain(Found),
-    /// A member that has lost its data and was bootstrapped again, which gave it this cluster's ID.
+    /// A member with this cluster's ID but none of its data, usually because it was bootstrapped again.
     Bootstrapped,
     /// An etcd that continues the cluster without this member.
     Detached(Found),
-    /// An etcd with intact data, whose member list is out of date and counts in no quorum.
-    Behind,
+    /// An etcd that lists itself as a learner, or has not published its client URLs. Its list can be far out of
+    /// date, or show learners as voters, so no majority is counted in it. That hides no serving quorum, because
+    /// the leader's list counts.
+    Joining,
 }
 
 /// What the former peers have responded.
@@ -90,7 +92,7 @@ impl Responses {
         &mut self,
         url: String,
         peer: Result<Peer, Inconclusive>,
-        mut result: Result<HttpAnswer, String>,
+        result: Result<HttpAnswer, String>,
     ) {
         if let Err(reason) = &result {
             self.errors.insert(url.clone(), reason.clone());
@@ -105,9 +107,11 @@ impl Responses {
                 self.detached.push(url.clone());
                 found
             }
-            Ok(Peer::Behind) => {
-                result = Err("its member list is out of date".into());
-                Found::Intact
+            Ok(Peer::Joining) => {
+                // The survey follows a successor's list without counting it. The second call, which has no
+                // list, lets this etcd count in the lists of others.
+                self.survey.record(url.clone(), Found::Successor, &result);
+                return self.survey.record(url, Found::Intact, &Err(String::new()));
             }
             Err(reason) => {
                 self.unidentified = Some((url.clone(), reason));
@@ -140,8 +144,8 @@ impl Responses {
         });
         let bootstrapped = self.bootstrapped.iter().map(|url| {
             format!(
-                "the member at {url} was bootstrapped again without this cluster's data, and is a \
-                 separate cluster. Stop it, so that no client uses it"
+                "the member at {url} has none of this cluster's data. If it was bootstrapped again, \
+                 it is a separate cluster. Stop it, so that no client uses it"
             )
         });
         unreachable.chain(bootstrapped).collect()
@@ -288,14 +292,15 @@ impl<'a> FormerPeers<'a> {
         let own = running.members.iter().find(|it| it.id == self.own);
         let has_own_id = own.is_some() && self.is_forced_copy(url, running)?;
         let has_published = !has_own_id && own.is_some_and(|it| !it.client_urls.is_empty());
-        // Until an etcd has caught up and published its client URLs, its list is that of `--initial-cluster`, in
-        // which learners look like voters.
-        let is_joining = |it: &Member| is_at(it, url) && it.client_urls.is_empty();
+        let is_joining =
+            |it: &Member| is_at(it, url) && (it.is_learner || it.client_urls.is_empty());
         Ok(match is_etcd(running) {
             _ if !has_published && !self.has_data(url, running) => Peer::Bootstrapped,
             true if has_own_id => Peer::Detached(Found::Successor),
-            true if own.is_none() => self.classify_etcd_without_own(url, &running.members)?,
-            true if running.members.iter().any(is_joining) => Peer::Behind,
+            true if own.is_none() && self.has_continued(url, &running.members)? => {
+                Peer::Detached(Found::Intact)
+            }
+            true if running.members.iter().any(is_joining) => Peer::Joining,
             false if has_own_id || own.is_none() => Peer::Plain(Found::Successor),
             _ => Peer::Plain(Found::Intact),
         })
@@ -315,22 +320,19 @@ impl<'a> FormerPeers<'a> {
         }
     }
 
-    /// Classifies an etcd whose `list` lacks this member. It continues the cluster if it has removed this member,
-    /// lists a member that this member's data never had, or is its own only voter. Otherwise it has missed the
-    /// addition of this member.
-    fn classify_etcd_without_own(&self, url: &str, list: &[Member]) -> Result<Peer, Inconclusive> {
-        let rejection = self.probes.rejection(url, self.own);
-        let has_continued = rejection == Ok(Rejection::Removed)
-            || list.iter().any(|it| !self.known.contains(&it.id))
-            || match Vec::from_iter(list.iter().filter(|it| !it.is_learner))[..] {
-                [voter] => self.probes.runs_as(url, voter.id, list)?,
-                _ => false,
-            };
-        Ok(match rejection {
-            _ if has_continued => Peer::Detached(Found::Intact),
-            Ok(Rejection::NoPeer) => Peer::Behind,
-            _ => Peer::Plain(Found::Intact),
-        })
+    /// Whether an etcd whose `list` lacks this member continues the cluster without it. That is so if it has removed
+    /// this member, lists a member that this member's data never had, or is its own only voter. Otherwise it may
+    /// only have missed the addition of this member.
+    fn has_continued(&self, url: &str, list: &[Member]) -> Result<bool, Inconclusive> {
+        if list.iter().any(|it| !self.known.contains(&it.id))
+            || self.probes.rejection(url, self.own) == Ok(Rejection::Removed)
+        {
+            return Ok(true);
+        }
+        match Vec::from_iter(list.iter().filter(|it| !it.is_learner))[..] {
+            [voter] => self.probes.runs_as(url, voter.id, list),
+            _ => Ok(false),
+        }
     }
 
     /// Empty members that were bootstrapped with the old flags have this cluster's ID too, and do not count,

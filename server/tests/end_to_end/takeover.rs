@@ -48,7 +48,8 @@ fn killed_etcd_cluster(test: &str) -> Cluster {
     cluster
 }
 
-/// Stops all members, and restores one snapshot on each with the etcdctl that belongs to [`ETCD`].
+/// Stops all members, and restores one snapshot on each with the etcdctl that belongs to [`ETCD`]. They keep their
+/// initial flags, and therefore their IDs.
 fn restore_all(cluster: &mut Cluster) {
     let snapshot = cluster.path().join("snapshot.db");
     let run = |verb: &str, flags: &[String]| {
@@ -67,6 +68,7 @@ fn restore_all(cluster: &mut Cluster) {
             format!("--data-dir={}", member.data_dir.display()),
             format!("--initial-cluster={}", peers.join(",")),
             format!("--initial-advertise-peer-urls={}", member.peer),
+            "--initial-cluster-token=etcd-cluster-1".to_owned(),
         ];
         run("restore", &flags);
     }
@@ -278,6 +280,33 @@ fn a_forced_takeover_is_refused_beside_a_restored_quorum_of_etcd() {
     others.iter_mut().for_each(Member::kill);
     force(first);
     assert_eq!(value(first).as_deref(), Some("by etcd"));
+}
+
+#[test]
+fn a_forced_takeover_is_refused_beside_a_quorum_that_was_restored_with_the_initial_members() {
+    if !has_etcd() {
+        return;
+    }
+    let mut cluster = etcd_cluster("takeover-restored-initial");
+    let urls = free_urls(2);
+    let mut added = Member::new(cluster.path(), "added", &urls[0], &urls[1]);
+    let [first, second, third] = &mut cluster.members[..] else { unreachable!() };
+    join(&mut added, &[first, second, third]);
+    third.kill();
+    put(first, "without the third");
+    member_command(first, &["remove", &id_of(third, first)]);
+    put(&added, "after the replacement");
+    added.kill();
+
+    // The restored members have their initial IDs, and look as if they had missed the replacement.
+    restore_all(&mut cluster);
+    let [first, _, third] = &mut cluster.members[..] else { unreachable!() };
+    first.start_as(ETCD);
+    third.start_as(ETCD);
+    put(first, "after the restore");
+    force(&mut added);
+    assert_refused(&mut added, "most of the other voters still run");
+    put(first, "later");
 }
 
 #[test]
