@@ -101,24 +101,27 @@ impl Responses {
             Ok(Peer::Plain(found)) => found,
             Ok(Peer::Bootstrapped) => {
                 self.bootstrapped.push(url.clone());
-                Found::Other
+                // It may also be a new member that has not received any data yet.
+                return self.record_uncounted(url, Found::Other, &result);
             }
             Ok(Peer::Detached(found)) => {
                 self.detached.push(url.clone());
                 found
             }
-            Ok(Peer::Joining) => {
-                // The survey follows a successor's list without counting it. The second call, which has no
-                // list, lets this etcd count in the lists of others.
-                self.survey.record(url.clone(), Found::Successor, &result);
-                return self.survey.record(url, Found::Intact, &Err(String::new()));
-            }
+            Ok(Peer::Joining) => return self.record_uncounted(url, Found::Intact, &result),
             Err(reason) => {
                 self.unidentified = Some((url.clone(), reason));
                 Found::Other
             }
         };
         self.survey.record(url, found, &result);
+    }
+
+    /// Records a peer whose list shows whom else to contact, but in which no majority is counted.
+    fn record_uncounted(&mut self, url: String, found: Found, result: &Result<HttpAnswer, String>) {
+        // The survey treats a successor's list like that. The second call, which has no list, corrects `found`.
+        self.survey.record(url.clone(), Found::Successor, result);
+        self.survey.record(url, found, &Err(String::new()));
     }
 
     /// Describes the peers that continue the cluster without this member.

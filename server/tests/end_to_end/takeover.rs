@@ -331,6 +331,37 @@ fn a_forced_takeover_is_refused_beside_a_quorum_that_includes_a_newer_member() {
 }
 
 #[test]
+fn running_voters_are_found_through_the_list_of_an_empty_learner() {
+    if !has_etcd() {
+        return;
+    }
+    let mut cluster = etcd_cluster("takeover-empty-learner");
+    let urls = free_urls(4);
+    let mut fourth = Member::new(cluster.path(), "fourth", &urls[0], &urls[1]);
+    let mut fifth = Member::new(cluster.path(), "fifth", &urls[2], &urls[3]);
+    let replaced = &cluster.members[1];
+    let mut learner = Member::new(cluster.path(), "learner", &replaced.client, &replaced.peer);
+    let [stale, second, third] = &mut cluster.members[..] else { unreachable!() };
+    stale.kill();
+    put(third, "without the first");
+    join(&mut fourth, &[third, stale, second]);
+    join(&mut fifth, &[third, stale, second, &fourth]);
+    second.kill();
+    put(third, "without the second");
+    member_command(third, &["remove", &id_of(second, third)]);
+    add(&mut learner, &[third, stale, &fourth, &fifth], "--learner");
+    [&fourth, &fifth].into_iter().for_each(|member| put(member, "with a learner"));
+
+    // Without a leader, the learner stays empty.
+    third.kill();
+    [&fourth, &fifth].into_iter().for_each(wait_for_loss_of_leader);
+    learner.start_as(ETCD);
+    wait_for_list(&learner, 5);
+    force(stale);
+    assert_refused(stale, "most of the other voters still run");
+}
+
+#[test]
 fn a_member_whose_peer_url_was_updated_is_not_taken_for_a_copy() {
     if !has_etcd() {
         return;
