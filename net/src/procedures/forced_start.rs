@@ -9,11 +9,12 @@
 
 use std::time::Duration;
 
+use quorra_core::history::HistoryId;
 use quorra_core::replica::Former;
 
 use super::peers::{HISTORY, ROOT, has_published};
 use super::rejoin::PAUSE;
-use super::{Answer, Environment, Found, HttpAnswer, Level, PeerSurvey};
+use super::{Answer, CopyCheck, Environment, Found, HttpAnswer, Level, Original, PeerSurvey};
 use crate::arbitration::Record;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -23,10 +24,23 @@ const LEFT_ON_WAIT: Duration = Duration::from_secs(20);
 /// random for each start.
 const STARTING: &str = "X-Quorra-Starting";
 
+/// What becomes of `--force-new-cluster`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Ignored,
+    Forced,
+    /// It takes effect unchecked, because the member runs at an unlisted peer URL.
+    ForcedAsCopy,
+}
+
 /// A start with `--force-new-cluster`, on a directory that holds a member.
 #[derive(Clone, Debug)]
 pub struct ForcedStart {
-    former: Former,
+    former: Original,
+    /// The member could also start without being forced.
+    is_intact: bool,
+    /// The flag was already set at an earlier start.
+    is_left_on: bool,
     record: Record,
     /// Before any request.
     survey: PeerSurvey,
@@ -37,43 +51,62 @@ impl ForcedStart {
     /// `advertised` is `--initial-advertise-peer-urls`, and `nonce` is random.
     #[must_use]
     pub fn new(former: Former, record: Record, advertised: Vec<String>, nonce: u64) -> Self {
-        let stored = former.membership.members.values().cloned().collect();
-        let survey =
-            PeerSurvey::new(former.member, stored, advertised).with_committed(former.committed);
-        Self { former, record, survey, nonce: format!("{nonce:x}") }
+        let recorded = record.history().map(|_| record.had_force_flag);
+        let is_left_on = recorded.unwrap_or(former.history != former.root);
+        let (is_intact, former) = (former.is_intact, Original::of(former));
+        let survey = former.survey(advertised);
+        Self { former, is_intact, is_left_on, record, survey, nonce: format!("{nonce:x}") }
+    }
+
+    /// For [`Self::check_copy`]. The operator has not asked for a forced start now, as if the flag was left on.
+    pub(super) fn of_copy(former: Original, advertised: Vec<String>, nonce: u64) -> Self {
+        let (record, survey) = (Record::default(), former.survey(advertised));
+        Self {
+            former,
+            is_intact: true,
+            is_left_on: true,
+            record,
+            survey,
+            nonce: format!("{nonce:x}"),
+        }
     }
 
     /// The response to `GET /members` while the member decides. It lets the member recognize its own address,
     /// and lets members that all have the flag detect each other.
     #[must_use]
     pub fn answer(&self) -> String {
-        let history =
-            self.former.history.filter(|_| self.former.is_intact && !self.record.has_yielded());
+        let history = self.former.history.filter(|_| self.is_intact && !self.record.has_yielded());
         let history = history.map(|id| format!("{HISTORY}: {id}\r\n")).unwrap_or_default();
         self.survey.response(&format!("{STARTING}: {}\r\n{history}", self.nonce))
     }
 
     /// Asks the former peers. False if the member must start as if it did not have the flag.
     pub async fn may_force(&self, environment: &impl Environment) -> bool {
+        self.decide(environment).await != Outcome::Ignored
+    }
+
+    pub(super) async fn decide(&self, environment: &impl Environment) -> Outcome {
         let (began, mut is_logged) = (environment.now(), false);
         loop {
-            let survey = self.ask(environment).await;
+            let survey = self.ask(environment, |it| self.classify(it)).await;
             if !survey.is_at_listed_url() {
                 if let Some(text) = survey.copy_warning() {
                     environment.log(Level::Warning, &text);
                 }
-                return true;
+                return Outcome::ForcedAsCopy;
             }
             if let Some(reason) = self.objection(&survey) {
                 let text = format!(
                     "--force-new-cluster is ignored, and this member starts as an ordinary one: {reason}"
                 );
                 environment.log(Level::Warning, &text);
-                return false;
+                return Outcome::Ignored;
             }
-            let is_alone = self.former.membership.members.len() == 1;
-            if !self.is_left_on() || is_alone || environment.now() >= began + LEFT_ON_WAIT {
-                return true;
+            if !self.is_left_on
+                || self.former.is_alone()
+                || environment.now() >= began + LEFT_ON_WAIT
+            {
+                return Outcome::Forced;
             }
             if !std::mem::replace(&mut is_logged, true) {
                 let text = format!(
@@ -86,17 +119,41 @@ impl ForcedStart {
         }
     }
 
-    fn is_left_on(&self) -> bool {
-        let recorded = self.record.history().map(|_| self.record.had_force_flag);
-        recorded.unwrap_or(self.former.history != self.former.root)
+    /// Asks the peers of the cluster from which this member was forced as a copy. `current` is the copy's
+    /// history.
+    pub(super) async fn check_copy(
+        &self,
+        current: Option<HistoryId>,
+        environment: &impl Environment,
+    ) -> CopyCheck {
+        let classify = |result: &_| match self.classify(result) {
+            Found::ThisProcess => Found::ThisProcess,
+            _ if self.former.is_from_copy(current, result) => Found::Other,
+            found => found,
+        };
+        let survey = self.ask(environment, classify).await;
+        if !survey.is_at_listed_url() {
+            CopyCheck::Elsewhere
+        } else if let Some(urls) = survey.urls(&[Found::Successor, Found::Forcing]) {
+            CopyCheck::Conflict(format!("that cluster was also forced or restored at {urls}"))
+        } else if survey.has_running_majority() {
+            let urls = survey.urls(&[Found::Intact]).unwrap_or_default();
+            CopyCheck::Conflict(format!("most of the other voters still run, at {urls}"))
+        } else {
+            CopyCheck::Clear
+        }
     }
 
-    async fn ask(&self, environment: &impl Environment) -> PeerSurvey {
+    async fn ask(
+        &self,
+        environment: &impl Environment,
+        classify: impl Fn(&Result<HttpAnswer, String>) -> Found,
+    ) -> PeerSurvey {
         let mut survey = self.survey.clone();
         while let Some(urls) = survey.uncontacted() {
             let results = environment.ask_peers(&urls, "GET", "/members", TIMEOUT).await;
             for (url, result) in urls.into_iter().zip(&results) {
-                survey.record(url, self.classify(result), result);
+                survey.record(url, classify(result), result);
             }
         }
         survey
@@ -119,7 +176,7 @@ impl ForcedStart {
                 let is_forced = answer.history(ROOT) == former.root && history != former.root;
                 let is_restored =
                     running.was_restored && running.cluster == former.membership.cluster;
-                let is_successor = is_forced || is_restored && self.is_left_on();
+                let is_successor = is_forced || is_restored && self.is_left_on;
                 return if is_successor { Found::Successor } else { Found::Other };
             }
             _ if history.is_some() => history == former.history,
@@ -138,7 +195,7 @@ impl ForcedStart {
     /// The reason to ignore the flag, if there is one.
     fn objection(&self, survey: &PeerSurvey) -> Option<&'static str> {
         let finds = |wanted| survey.urls(&[wanted]).is_some();
-        if self.is_left_on() && self.record.has_yielded() {
+        if self.is_left_on && self.record.has_yielded() {
             Some(
                 "its history has yielded to another one. Remove the flag. To keep this history, use --overrule-history first",
             )
@@ -148,7 +205,7 @@ impl ForcedStart {
             Some(
                 "a quorum of the other members is running with intact data. Remove the flag, or stop them first",
             )
-        } else if self.is_left_on() && survey.has_quorum(self.former.is_intact) {
+        } else if self.is_left_on && survey.has_quorum(self.is_intact) {
             Some("the flag was left on, and the cluster has its quorum. Remove the flag")
         } else if finds(Found::Forcing) {
             Some("another member is starting with that flag too. Stop both, and force only one")

@@ -9,6 +9,7 @@
 mod cluster;
 mod decision;
 mod error;
+mod forced_copy;
 mod forced_start;
 pub mod import;
 mod join_history;
@@ -32,6 +33,7 @@ use prost::Message;
 pub use self::cluster::{Cluster, Survey};
 pub use self::decision::{Decision, Newcomer, decide, founder, restored_id};
 pub use self::error::{CallError, Error};
+pub use self::forced_copy::{CopyCheck, EtcdData, Original};
 pub use self::forced_start::ForcedStart;
 pub use self::join_history::{find_history, join_history};
 pub use self::peer_survey::{Found, PeerSurvey};

@@ -2,8 +2,10 @@
 
 use std::time::Instant;
 
+use quorra_net::procedures::start::ForcedCopies;
+
 use super::StartError;
-use super::former_peers::FormerPeers;
+use super::former_peers::{self, CONTESTED, FormerPeers};
 use crate::flags::Config;
 use crate::reactor::Listening;
 use crate::reactor::network::MemberTls;
@@ -28,8 +30,16 @@ pub(super) fn convert(
         Contents::Etcd => {
             let began = Instant::now();
             let takeover = Takeover::read(directory, config.force_new_cluster)?;
-            let peers = FormerPeers::new(&takeover, directory, config, tls, began.elapsed())?;
-            peers.unless_running(listeners, || {
+            let original = former_peers::original(&takeover);
+            let peers = FormerPeers::new(&original, config, tls, began.elapsed())?;
+            let marker = directory.target().member.join(CONTESTED);
+            peers.unless_running(&marker, listeners, |is_copy| {
+                // This also replaces what an interrupted attempt at another peer URL has stored.
+                let mut copies = ForcedCopies::default();
+                if is_copy {
+                    copies.add(original.clone(), marker.exists());
+                }
+                copies.store(&mut directory.record_files())?;
                 takeover.install(directory).map_err(StartError::from)
             })?;
         }

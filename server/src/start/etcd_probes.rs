@@ -27,7 +27,7 @@ pub(super) enum Rejection {
 }
 
 /// Why the requests have not shown which member an etcd is.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Inconclusive {
     #[error("{0}")]
     Failed(String),

@@ -3,23 +3,26 @@
 //!
 //! [`ForcedStart`](quorra_net::procedures::ForcedStart) does the same for Quorra's own data. It cannot do so
 //! here, because the converted data no longer lists those members.
+//!
+//! A copy at an unlisted peer URL is never refused. The start procedure repeats the check for it, in case it
+//! has moved.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
-use std::path::PathBuf;
+use std::path::Path;
 use std::time::Duration;
 
-use quorra_core::identity::MemberId;
-use quorra_core::store::membership::Member;
+use quorra_core::history::HistoryId;
+use quorra_core::store::membership::{Member, Membership};
 use quorra_net::host::Listener;
-use quorra_net::procedures::{Answer, Found, HttpAnswer, PeerSurvey, Running};
+use quorra_net::procedures::{Answer, CopyCheck, Found, HttpAnswer, Original, PeerSurvey, Running};
 
 use super::etcd_probes::{Inconclusive, Probes, Rejection};
 use crate::flags::Config;
 use crate::reactor::network::MemberTls;
 use crate::reactor::{EarlyProbes, Listening};
 use crate::restore::etcd::Takeover;
-use crate::storage::data_dir::{DataDir, shell_word, write};
+use crate::storage::data_dir::{shell_word, write};
 use crate::system::entropy::Entropy;
 use crate::transport::urls;
 
@@ -28,10 +31,11 @@ use crate::transport::urls;
 const TAKEOVER: &str = "X-Quorra-Takeover";
 /// A file in `member/`, which records that the cluster has continued without this member. Without it, a service
 /// manager would repeat the refused start until the other side happens to be down.
-const CONTESTED: &str = "takeover-contested";
+pub(super) const CONTESTED: &str = "takeover-contested";
 /// The revision of a v3 store before its first write.
 const EMPTY_REVISION: i64 = 1;
 const TIMEOUT_MIN: Duration = Duration::from_secs(2);
+/// Between two checks. A peer may have been between two stages of its start, in which it gives no member list.
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Why a forced takeover is refused.
@@ -134,6 +138,28 @@ impl Responses {
         Some(format!("--force-new-cluster was also used at {urls}"))
     }
 
+    /// The URLs of the running members, if they are most of the other voters.
+    fn running_majority(&self) -> Option<String> {
+        self.survey.urls(&[Found::Intact]).filter(|_| self.survey.has_running_majority())
+    }
+
+    /// What these responses mean for a copy that was taken over earlier.
+    fn for_copy(&self) -> CopyCheck {
+        if !self.survey.is_at_listed_url() {
+            CopyCheck::Elsewhere
+        } else if let Some(reason) = self.continuation() {
+            CopyCheck::Conflict(reason)
+        } else if let Some(urls) = self.running_majority() {
+            CopyCheck::Conflict(format!("most of the other voters still run, at {urls}"))
+        } else if let Some((url, reason)) = &self.unidentified {
+            CopyCheck::Inconclusive(format!(
+                "the etcd at {url} has not shown in this start whether it was forced ({reason})"
+            ))
+        } else {
+            CopyCheck::Clear
+        }
+    }
+
     /// Warns of the members that do not prevent the takeover, but may serve clients beside it.
     fn warnings(&self) -> Vec<String> {
         let unreachable = self.survey.unreachable().into_iter().map(|urls| {
@@ -155,17 +181,12 @@ impl Responses {
     }
 }
 
-/// The members that a takeover would remove.
+/// The members that a takeover would remove, or that the takeover of a copy has removed.
 pub(super) struct FormerPeers<'a> {
     probes: Probes<'a>,
-    own: MemberId,
-    has_v3_writes: bool,
-    is_alone: bool,
+    original: &'a Original,
     /// Before any request.
     survey: PeerSurvey,
-    /// The other members, and those that were removed earlier.
-    known: BTreeSet<MemberId>,
-    marker: PathBuf,
     nonce: u64,
 }
 
@@ -173,86 +194,108 @@ impl<'a> FormerPeers<'a> {
     /// A peer that has just been taken over does not respond while it loads its data. That data is about as
     /// large as this member's, so requests wait longer by `read_time`, the time that it took to read.
     pub(super) fn new(
-        takeover: &Takeover,
-        directory: &DataDir,
+        original: &'a Original,
         config: &Config,
         tls: &'a MemberTls,
         read_time: Duration,
     ) -> io::Result<Self> {
-        let bootstrap = takeover.bootstrap();
-        let own = bootstrap.members.iter().find(|it| it.id == bootstrap.member);
-        let own = own.expect("a removed member's data is refused");
-        let stored = takeover.left_behind().iter().chain([own]).cloned().collect();
         Ok(Self {
             probes: Probes {
-                cluster: bootstrap.cluster,
+                cluster: original.membership.cluster,
                 source: config.local_address,
                 tls: tls.dialing.as_ref(),
                 timeout: TIMEOUT_MIN + read_time,
             },
-            own: own.id,
-            has_v3_writes: takeover.revision() > EMPTY_REVISION,
-            is_alone: takeover.left_behind().is_empty(),
-            survey: PeerSurvey::new(own.id, stored, urls::strings(&config.advertise_peer_urls)),
-            known: takeover.removed().clone(),
-            marker: directory.target().member.join(CONTESTED),
+            original,
+            survey: original.survey(urls::strings(&config.advertise_peer_urls)),
             nonce: Entropy::open()?.seed()?,
         })
     }
 
-    /// Runs `install` unless there is a [`Conflict`]. The peer ports announce this takeover from before the
-    /// first request until the end, so of two simultaneous takeovers at least one sees the other.
+    /// Runs `install` unless there is a [`Conflict`], and tells it whether the data counts as a copy. `marker` is
+    /// the path of [`CONTESTED`].
     pub(super) fn unless_running<E: From<Conflict> + From<String>>(
         &self,
+        marker: &Path,
         listeners: &mut [Listening],
-        install: impl FnOnce() -> Result<(), E>,
+        install: impl FnOnce(bool) -> Result<(), E>,
     ) -> Result<(), E> {
-        if self.is_alone {
-            return install();
+        if self.original.is_alone() {
+            return install(false);
         }
+        self.announcing(listeners, "this member takes over etcd's data", || {
+            Self::check(&self.contact_all(|_| false), marker)?;
+            std::thread::sleep(PAUSE);
+            let responses = self.contact_all(|_| false);
+            for warning in Self::check(&responses, marker)? {
+                log::warn!("{warning}");
+            }
+            install(!responses.survey.is_at_listed_url())
+        })?
+    }
+
+    /// Repeats the check for a copy that was taken over earlier, and now has the history `current`.
+    pub(super) fn check_copy(
+        &self,
+        current: Option<HistoryId>,
+        listeners: &mut [Listening],
+    ) -> Result<CopyCheck, String> {
+        let check = || self.contact_all(|it| self.original.is_from_copy(current, it)).for_copy();
+        self.announcing(
+            listeners,
+            "this member checks whether it was moved into its original cluster",
+            || match check() {
+                CopyCheck::Clear => {
+                    std::thread::sleep(PAUSE);
+                    check()
+                }
+                result => result,
+            },
+        )
+    }
+
+    /// The peer ports announce this takeover from before the first request until the end of `work`, so of two
+    /// simultaneous takeovers at least one sees the other.
+    fn announcing<T>(
+        &self,
+        listeners: &mut [Listening],
+        reason: &str,
+        work: impl FnOnce() -> T,
+    ) -> Result<T, String> {
         let response = self
             .survey
             .response(&format!("{TAKEOVER}: {}/{}\r\n", self.probes.cluster, self.nonce));
         let peer_ports = listeners.iter_mut().filter(|it| it.kind() == Listener::Peer);
-        let probes = EarlyProbes::serving(peer_ports, Some(response));
-        probes.during("this member takes over etcd's data", || {
-            self.check()?;
-            // A peer may have been between two stages of its start, in which it gives no member list.
-            std::thread::sleep(PAUSE);
-            for warning in self.check()? {
-                log::warn!("{warning}");
-            }
-            install()
-        })?
+        EarlyProbes::serving(peer_ports, Some(response)).during(reason, work)
     }
 
     /// Returns warnings about the other members, if they permit the takeover.
-    fn check(&self) -> Result<Vec<String>, Conflict> {
-        let responses = self.contact_all();
+    fn check(responses: &Responses, marker: &Path) -> Result<Vec<String>, Conflict> {
         let survey = &responses.survey;
         if !survey.is_at_listed_url() {
             return Ok(Vec::from_iter(survey.copy_warning()));
         }
-        let contested = |reason| Conflict::Contested { reason, marker: shell_word(&self.marker) };
+        let contested = |reason| Conflict::Contested { reason, marker: shell_word(marker) };
         if let Some(reason) = responses.continuation() {
-            if let Err(error) = write(&self.marker, "") {
+            if let Err(error) = write(marker, "") {
                 log::warn!("cannot record the refusal: {error}");
             }
             Err(contested(reason))
-        } else if self.marker.exists() {
+        } else if marker.exists() {
             let reason = "an earlier start found that another member was forced too, or continued \
                           without this one";
             Err(contested(reason.into()))
-        } else if let Some((url, reason)) = responses.unidentified {
-            Err(Conflict::Unidentified(url, reason))
-        } else if survey.has_running_majority() {
-            Err(Conflict::Running(survey.urls(&[Found::Intact]).unwrap_or_default()))
+        } else if let Some((url, reason)) = &responses.unidentified {
+            Err(Conflict::Unidentified(url.clone(), reason.clone()))
+        } else if let Some(urls) = responses.running_majority() {
+            Err(Conflict::Running(urls))
         } else {
             Ok(responses.warnings())
         }
     }
 
-    fn contact_all(&self) -> Responses {
+    /// `is_ignored` recognizes responses that are not from the former cluster, although they have its ID.
+    fn contact_all(&self, is_ignored: impl Fn(&Result<HttpAnswer, String>) -> bool) -> Responses {
         let mut responses = Responses {
             survey: self.survey.clone(),
             errors: BTreeMap::new(),
@@ -263,7 +306,10 @@ impl<'a> FormerPeers<'a> {
         while let Some(urls) = responses.survey.uncontacted() {
             let results = self.probes.member_lists(&urls);
             for (url, result) in urls.into_iter().zip(results) {
-                let peer = self.classify(&url, &result);
+                let peer = match is_ignored(&result) {
+                    true => Ok(Peer::Plain(Found::Other)),
+                    false => self.classify(&url, &result),
+                };
                 responses.record(url, peer, result);
             }
         }
@@ -292,7 +338,7 @@ impl<'a> FormerPeers<'a> {
 
     /// Classifies a member that has this cluster's ID.
     fn classify_member(&self, url: &str, running: &Running) -> Result<Peer, Inconclusive> {
-        let own = running.members.iter().find(|it| it.id == self.own);
+        let own = running.members.iter().find(|it| it.id == self.original.member);
         let has_own_id = own.is_some() && self.is_forced_copy(url, running)?;
         let has_published = !has_own_id && own.is_some_and(|it| !it.client_urls.is_empty());
         let is_joining =
@@ -313,12 +359,13 @@ impl<'a> FormerPeers<'a> {
     /// has this member's ID, and lists none of the other former voters. The flag of etcd 3.4 can leave learners in
     /// the list.
     fn is_forced_copy(&self, url: &str, running: &Running) -> Result<bool, Inconclusive> {
-        let mut others = running.members.iter().filter(|it| it.id != self.own && !it.is_learner);
-        if others.clone().any(|it| self.known.contains(&it.id)) {
+        let mut others =
+            running.members.iter().filter(|it| it.id != self.original.member && !it.is_learner);
+        if others.clone().any(|it| self.original.membership.removed.contains(&it.id)) {
             return Ok(false);
         }
         match is_etcd(running) {
-            true => self.probes.runs_as(url, self.own, &running.members),
+            true => self.probes.runs_as(url, self.original.member, &running.members),
             false => Ok(!others.any(|it| is_at(it, url))),
         }
     }
@@ -327,8 +374,8 @@ impl<'a> FormerPeers<'a> {
     /// this member, lists a member that this member's data never had, or is its own only voter. Otherwise it may
     /// only have missed the addition of this member.
     fn has_continued(&self, url: &str, list: &[Member]) -> Result<bool, Inconclusive> {
-        if list.iter().any(|it| !self.known.contains(&it.id))
-            || self.probes.rejection(url, self.own) == Ok(Rejection::Removed)
+        if list.iter().any(|it| !self.original.membership.removed.contains(&it.id))
+            || self.probes.rejection(url, self.original.member) == Ok(Rejection::Removed)
         {
             return Ok(true);
         }
@@ -342,10 +389,22 @@ impl<'a> FormerPeers<'a> {
     /// unless this member has published its client URLs to them. Quorra reports whether it began with data. etcd
     /// does not, so it counts unless it is still empty.
     fn has_data(&self, url: &str, running: &Running) -> bool {
+        let has_v3_writes = self.original.etcd.is_some_and(|it| it.has_v3_writes);
         running.was_restored
             || is_etcd(running)
-                && !(self.has_v3_writes && self.probes.revision(url) == Some(EMPTY_REVISION))
+                && !(has_v3_writes && self.probes.revision(url) == Some(EMPTY_REVISION))
     }
+}
+
+/// The cluster that a takeover leaves. Its removed members include the other current ones, as they do afterwards.
+pub(super) fn original(takeover: &Takeover) -> Original {
+    let bootstrap = takeover.bootstrap();
+    let own = bootstrap.members.iter().find(|it| it.id == bootstrap.member);
+    let own = own.expect("a removed member's data is refused");
+    let members = takeover.left_behind().iter().chain([own]).map(|it| (it.id, it.clone()));
+    let (cluster, removed) = (bootstrap.cluster, takeover.removed().clone());
+    let membership = Membership { cluster, members: members.collect(), removed };
+    Original::of_etcd(own.id, membership, takeover.revision() > EMPTY_REVISION)
 }
 
 fn is_at(member: &Member, url: &str) -> bool {

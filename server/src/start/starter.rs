@@ -2,19 +2,22 @@
 
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorra_core::disk::DiskRead;
+use quorra_core::history::HistoryId;
 use quorra_core::identity::Incarnation;
 use quorra_core::replica::{Bootstrap, Options, Recovery, Replica};
 use quorra_core::time::Now;
 use quorra_core::wal::Found;
 use quorra_net::host::Listener;
-use quorra_net::procedures::Level;
 use quorra_net::procedures::start::{
     self, Directory, Flags, Initial, Probes, Process, RecordFiles, Refusal, Started, Step,
 };
+use quorra_net::procedures::{CopyCheck, Level, Original};
 
+use super::former_peers::FormerPeers;
 use super::{StartError, notices};
 use crate::bootstrap::replacement::Sockets;
 use crate::bootstrap::{self, Procedures, Start};
@@ -177,6 +180,16 @@ impl Process<Locked<'_>> for Starter<'_> {
         let waits_for_peers = probes.serves_peers;
         let wait = || bootstrap::answering(self.config, self.tls, open, probes, work);
         Ok(if waits_for_peers { self.loading.suspended(wait)? } else { wait() }?)
+    }
+
+    fn check_copy_of_etcd(
+        &mut self,
+        original: &Original,
+        current: Option<HistoryId>,
+    ) -> Result<CopyCheck, NoMember> {
+        self.listen()?;
+        let peers = FormerPeers::new(original, self.config, self.tls, Duration::ZERO)?;
+        Ok(peers.check_copy(current, &mut self.listeners)?)
     }
 
     fn prepare(&mut self, first: Option<&Bootstrap>, found: &[Found]) -> Result<(), NoMember> {

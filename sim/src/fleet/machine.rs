@@ -81,7 +81,7 @@ pub(crate) struct Machine {
     /// The disk's write queues that hang, and the completion events that are held back meanwhile.
     pub(super) hung: (&'static [Lane], Vec<Planned>),
     /// Set if the disk is a copy. A copy has its original's member ID, so its syncs are tracked separately.
-    pub(super) as_copy: Option<Shared>,
+    pub(crate) as_copy: Option<Shared>,
 }
 
 impl Machine {

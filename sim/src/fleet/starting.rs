@@ -15,6 +15,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use prost::Message;
+use quorra_core::history::HistoryId;
 use quorra_core::identity::Incarnation;
 use quorra_core::replica::{Bootstrap, Options, Recovery, Replica};
 use quorra_core::time::{Now, WallTime};
@@ -22,7 +23,9 @@ use quorra_core::wal::Found;
 use quorra_net::procedures::start::{
     self, Flags, Initial, Probes, Process, Refusal, Started, Step,
 };
-use quorra_net::procedures::{CallError, Endpoint, Environment, HttpAnswer, Level};
+use quorra_net::procedures::{
+    CallError, CopyCheck, Endpoint, Environment, HttpAnswer, Level, Original,
+};
 
 use super::MILLISECOND;
 use crate::chance::Chance;
@@ -100,6 +103,14 @@ impl<E: Environment + Clone> Process<LentDisk> for Driver<E> {
     ) -> Result<T, StartError> {
         self.exchange.borrow_mut().members = probes.and_then(|it| it.members);
         Ok(work.await)
+    }
+
+    fn check_copy_of_etcd(
+        &mut self,
+        _: &Original,
+        _: Option<HistoryId>,
+    ) -> Result<CopyCheck, StartError> {
+        unreachable!("the fleet has no etcd to copy")
     }
 
     fn prepare(&mut self, first: Option<&Bootstrap>, _: &[Found]) -> Result<(), StartError> {

@@ -193,10 +193,15 @@ impl OperatorWorld {
                 self.note(Kind::Member(at), format!("m{at} does not start: {refusal}"));
                 let is_by_peers =
                     matches!(refusal, Refusal::NotAccepted(_) | Refusal::HistoryNotFound(..));
+                // Only a scenario copies a disk to a machine that the cluster may list.
+                let is_moved_copy = matches!(refusal, Refusal::MovedCopy { .. })
+                    && self.fleet.machines[at].as_copy.is_some()
+                    && at != CLONE;
                 // A full copy-on-write disk can record only that the member has yielded, not to whom.
                 let is_marked = refusal.to_string().contains("too full to store the verdict")
                     && self.fleet.machines[at].disk.space.has_refused_overwrite;
-                let is_expected = is_by_peers || is_marked || self.services[at].is_damaged;
+                let is_expected =
+                    is_by_peers || is_moved_copy || is_marked || self.services[at].is_damaged;
                 Rule::Starts.require(is_expected, || format!("m{at} cannot start: {refusal}"))?;
             }
             Launch::Running { is_forced, promotion } => {

@@ -6,13 +6,13 @@ use quorra_sim::scenario::Scenario;
 use crate::histories::set_peer_urls;
 use crate::seconds;
 
-fn start_with_flag(s: &mut Scenario, at: usize) {
+pub(crate) fn start_with_flag(s: &mut Scenario, at: usize) {
     s.force(at);
     s.wait(seconds(15));
 }
 
 /// Three members, of which m2 has stopped and missed the last write.
-fn without_third() -> Scenario {
+pub(crate) fn without_third() -> Scenario {
     let mut s = Scenario::new(3);
     s.knobs().strict_reconfig_check = false;
     s.start_all();

@@ -6,6 +6,7 @@ mod backups;
 mod failover;
 mod faults;
 mod force_flag;
+mod forced_copies;
 mod histories;
 mod membership;
 mod neighbors;

@@ -5,13 +5,14 @@ use std::fmt;
 
 use bytes::Bytes;
 use quorra_core::disk::DiskRead;
+use quorra_core::history::HistoryId;
 use quorra_core::identity::{Incarnation, MemberId};
 use quorra_core::replica::{Bootstrap, Options, Recovery, Replica};
 use quorra_core::time::{Now, WallTime};
 use quorra_core::wal::Found;
 
 use super::Step;
-use crate::procedures::{Environment, Level, Newcomer, Running};
+use crate::procedures::{CopyCheck, Environment, Level, Newcomer, Original, Running};
 
 /// A small file in `member/` that affects how the member starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,6 +28,8 @@ pub enum RecordFile {
     Incarnation,
     /// The ID that ties the WAL to this `member/`. It alone is in the WAL directory.
     WalOwner,
+    /// The cluster from which the directory was forced as a copy: see [`ForcedCopies`](super::ForcedCopies).
+    ForcedCopy,
 }
 
 impl RecordFile {
@@ -39,6 +42,7 @@ impl RecordFile {
             Self::Layout => "layout",
             Self::Incarnation => "incarnation",
             Self::WalOwner => "owner",
+            Self::ForcedCopy => "forced-copy",
         }
     }
 }
@@ -150,6 +154,14 @@ pub trait Process<D: Directory> {
         probes: Option<Probes>,
         work: impl Future<Output = T>,
     ) -> Result<T, Self::Error>;
+
+    /// Contacts the etcd cluster whose data this member has taken over as a copy. `current` is the copy's
+    /// history. Only the server can do that, because it needs requests of etcd's peer protocol.
+    fn check_copy_of_etcd(
+        &mut self,
+        original: &Original,
+        current: Option<HistoryId>,
+    ) -> Result<CopyCheck, Self::Error>;
 
     /// Opens the ports, and does whatever else can fail before the member's files are written.
     fn prepare(&mut self, first: Option<&Bootstrap>, found: &[Found]) -> Result<(), Self::Error>;

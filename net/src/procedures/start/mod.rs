@@ -15,6 +15,7 @@
 //! | a restore has made the directory | `layout` | with the restore | A directory that has lost all its files passes for new. |
 //! | verdicts, and the last start's flags ([`Record`](crate::arbitration::Record)) | `history` | in the background, also on a full disk | A verdict is learned again from a peer or the other history. |
 //! | the history has yielded | `layout` | before that verdict | The next start writes it again. Until then, a damaged `history` passes for empty. |
+//! | the cluster that the directory is a copy of ([`ForcedCopies`]) | `forced-copy` | before the copy is forced | The copy starts at that cluster's peer URLs without a check. |
 //! | the member was removed | `removed` | when it exits for that | It serves until a peer reports the removal again. |
 //!
 //! The rest is derived from these. `Life` is the range of starts since the directory was created, and
@@ -23,8 +24,10 @@
 //! who serves.
 //!
 //! [`start`] reads the directory once (`facts`). A pure function (`plan`) then names the next request to the
-//! peers (`requests`), until it can choose a [`Step`]. Nothing is written before that.
+//! peers (`requests`), until it can choose a [`Step`]. Nothing is written before that. A member that keeps its
+//! data must then pass the check for forced copies (`copies`).
 
+mod copies;
 mod directory;
 mod facts;
 mod plan;
@@ -39,13 +42,14 @@ use quorra_core::history::HistoryId;
 use quorra_core::identity::Incarnation;
 use quorra_core::replica::{Bootstrap, Recovery, Replica};
 
+pub use self::copies::ForcedCopies;
 pub use self::directory::{Directory, Identify, Initial, Probes, Process, RecordFile, RecordFiles};
 use self::facts::Facts;
 pub use self::plan::Step;
 use self::plan::{Next, Responses};
 pub use self::refusal::Refusal;
 pub use self::requests::Promotion;
-use super::Level;
+use super::{Level, Original};
 use crate::arbitration;
 
 /// The flags that affect every start. [`Process::initial`] has those of a first start.
@@ -105,7 +109,10 @@ pub async fn start<D: Directory, P: Process<D>>(
         process.log(Level::Warning, text);
     });
     let mut facts = facts.map_err(Refusal::convert)?;
-    let (step, first) = choose(process, directory, &facts, flags).await?;
+    let (step, first, original) = choose(process, directory, &facts, flags).await?;
+    if matches!(step, Step::Resume | Step::Force) {
+        copies::check(process, directory, &facts, flags, original).await?;
+    }
     warnings(step, &facts, flags).for_each(|text| process.log(Level::Warning, text));
     process.prepare(first.as_ref(), if first.is_some() { &[] } else { &facts.found })?;
     if step == Step::LeaveHistory {
@@ -188,14 +195,14 @@ pub async fn start<D: Directory, P: Process<D>>(
 }
 
 /// Asks the peers until the kind of start is decided. For a member that starts without data, also returns its
-/// cluster and member IDs.
+/// cluster and member IDs. For one that is forced as a copy, also returns the original cluster.
 async fn choose<D: Directory, P: Process<D>>(
     process: &mut P,
     directory: &D,
     facts: &Facts,
     flags: &Flags,
-) -> Result<(Step, Option<Bootstrap>), Refusal<P::Error>> {
-    let mut responses = Responses::default();
+) -> Result<(Step, Option<Bootstrap>, Option<Original>), Refusal<P::Error>> {
+    let (mut responses, mut original) = (Responses::default(), None);
     loop {
         match plan::next(facts, flags, &responses) {
             Next::AskAsNewcomer => {
@@ -209,10 +216,11 @@ async fn choose<D: Directory, P: Process<D>>(
                 responses.first = Some(requests::ask_other_history(process, flags).await?);
             }
             Next::AskFormerPeers => {
-                responses.may_force =
-                    Some(requests::ask_former_peers(process, directory, facts, flags).await?);
+                let (may_force, copied) =
+                    requests::ask_former_peers(process, directory, facts, flags).await?;
+                (responses.may_force, original) = (Some(may_force), copied);
             }
-            Next::Take(step) => return Ok((step, responses.first)),
+            Next::Take(step) => return Ok((step, responses.first, original)),
             Next::Refuse => {
                 return Err(Refusal::IncompleteRestore(
                     directory.records().path(RecordFile::Layout),

@@ -32,6 +32,13 @@ pub enum Refusal<E> {
     HistoryNotFound(HistoryId, Vec<String>),
     /// The other members do not accept this one as a new member.
     NotAccepted(Error),
+    /// The directory was forced as a copy, and is now at a peer URL of its original cluster.
+    MovedCopy {
+        /// What shows that the original cluster continues.
+        reason: String,
+        /// The file that names that cluster.
+        path: String,
+    },
 }
 
 impl<E> Refusal<E> {
@@ -43,6 +50,7 @@ impl<E> Refusal<E> {
         "DamagedIncarnation",
         "HistoryNotFound",
         "NotAccepted",
+        "MovedCopy",
     ];
 
     /// The name of its variant.
@@ -55,6 +63,7 @@ impl<E> Refusal<E> {
             Self::DamagedIncarnation(_) => 3,
             Self::HistoryNotFound(..) => 4,
             Self::NotAccepted(_) => 5,
+            Self::MovedCopy { .. } => 6,
         }]
     }
 
@@ -66,6 +75,7 @@ impl<E> Refusal<E> {
             Self::DamagedIncarnation(path) => Refusal::DamagedIncarnation(path),
             Self::HistoryNotFound(id, urls) => Refusal::HistoryNotFound(id, urls),
             Self::NotAccepted(error) => Refusal::NotAccepted(error),
+            Self::MovedCopy { reason, path } => Refusal::MovedCopy { reason, path },
         }
     }
 }
@@ -103,6 +113,15 @@ impl<E: fmt::Display> fmt::Display for Refusal<E> {
                 urls.join(", ")
             ),
             Self::NotAccepted(error) => error.fmt(f),
+            Self::MovedCopy { reason, path } => write!(
+                f,
+                "this data directory was forced as a copy at another peer URL, and cannot start at a \
+                 peer URL of its original cluster, because {reason}. Each side may have writes that the \
+                 other lacks. To keep the original cluster, start this copy at an unlisted peer URL, or \
+                 move this data directory and any --wal-dir away and replace the member. To continue \
+                 with this copy, save a snapshot of the original cluster, keep all of its members \
+                 stopped, delete {path}, and start again"
+            ),
         }
     }
 }

@@ -12,10 +12,11 @@ use quorra_core::store::membership::Member;
 
 use super::facts::Facts;
 use super::{Directory, Flags, Initial, Probes, Process, Refusal};
+use crate::procedures::forced_start::Outcome;
 use crate::procedures::join_history::has_missed_removal;
 use crate::procedures::{
-    Environment, ForcedStart, Newcomer, empty_answer, find_history, first_start, join_history,
-    promote,
+    Environment, ForcedStart, Newcomer, Original, empty_answer, find_history, first_start,
+    join_history, promote,
 };
 
 impl Probes {
@@ -94,7 +95,7 @@ pub(super) async fn ask_own_history<D: Directory, P: Process<D>>(
 }
 
 /// Reads the member list from the data.
-async fn read_former<D: Directory, P: Process<D>>(
+pub(super) async fn read_former<D: Directory, P: Process<D>>(
     process: &mut P,
     directory: &D,
     facts: &Facts,
@@ -105,23 +106,26 @@ async fn read_former<D: Directory, P: Process<D>>(
     process.wait(probes, read).await
 }
 
-/// Whether `--force-new-cluster` begins a new history in this start.
+/// Whether `--force-new-cluster` begins a new history in this start. If it does so on a copy, also returns the
+/// original cluster.
 pub(super) async fn ask_former_peers<D: Directory, P: Process<D>>(
     process: &mut P,
     directory: &D,
     facts: &Facts,
     flags: &Flags,
-) -> Result<bool, P::Error> {
+) -> Result<(bool, Option<Original>), P::Error> {
     let reason = "this member checks whether --force-new-cluster is needed";
     let probes = Probes { reason, serves_peers: false, members: None };
     let former = read_former(process, directory, facts, Some(probes)).await?;
     // The data cannot be read. Continue, because the recovery will fail with a more precise error.
-    let Some(former) = former else { return Ok(true) };
+    let Some(former) = former else { return Ok((true, None)) };
+    let original = Original::of(former.clone());
     let forced =
         ForcedStart::new(former, facts.record.clone(), flags.peer_urls.clone(), process.random()?);
     let (peers, probes) =
         (process.peers(), Probes { reason, serves_peers: true, members: Some(forced.answer()) });
-    process.wait(Some(probes), forced.may_force(&peers)).await
+    let outcome = process.wait(Some(probes), forced.decide(&peers)).await?;
+    Ok((outcome != Outcome::Ignored, (outcome == Outcome::ForcedAsCopy).then_some(original)))
 }
 
 /// A member that has added itself as a learner asks for its own promotion once it runs.

@@ -14,6 +14,7 @@
 //!     set-aside/     1/ 2/ ...                    states that repairs have replaced
 //!     history        the verdicts between the member's history and others
 //!     removed        the cluster has removed this member
+//!     forced-copy    the cluster from which this directory was forced as a copy
 //!     etcd/          etcd's files after a takeover, unchanged
 //!     takeover-contested                          another member was forced too, so no forced takeover
 //!   yielded/         a data directory with the member that --join-history has replaced

@@ -1,0 +1,138 @@
+//! A data directory is forced as a copy on m3, and later starts there again or at its former address, m2.
+
+use quorra_sim::scenario::{Flag, Scenario, WriteFault};
+
+use crate::force_flag::{start_with_flag, without_third};
+use crate::histories::set_peer_urls;
+use crate::seconds;
+
+/// m0 and m1 serve the value "new". The copy of m2 serves "copy".
+fn with_copy() -> Scenario {
+    let mut s = without_third();
+    s.copy_to(2, 3);
+    start_with_flag(&mut s, 3);
+    s.put(3, "key", "copy");
+    s.set(3, Flag::ForceNewCluster(false));
+    s
+}
+
+fn move_back(s: &mut Scenario) {
+    s.kill(3);
+    s.copy_to(3, 2);
+}
+
+#[track_caller]
+fn assert_refused(s: &mut Scenario, has_flag: bool) {
+    s.set(2, Flag::ForceNewCluster(has_flag));
+    s.restart(2);
+    s.wait(seconds(15));
+    assert!(s.replica(2).is_none());
+}
+
+#[test]
+fn a_copy_does_not_start_at_its_former_address_beside_a_quorum() {
+    for has_flag in [false, true] {
+        let mut s = with_copy();
+        move_back(&mut s);
+        assert_refused(&mut s, has_flag);
+        (0..2).for_each(|at| s.expect(at, "key", "new"));
+
+        // The supervisor repeats the start, also while the original members restart.
+        (0..2).for_each(|at| s.kill(at));
+        assert_refused(&mut s, has_flag);
+        (0..2).for_each(|at| s.restart(at));
+        (0..2).for_each(|at| s.expect(at, "key", "new"));
+
+        s.kill(2);
+        s.copy_to(2, 3);
+        s.restart(3);
+        s.expect(3, "key", "copy");
+    }
+}
+
+#[test]
+fn a_copy_does_not_start_at_its_former_address_beside_a_forced_member() {
+    let mut s = with_copy();
+    s.kill(1);
+    start_with_flag(&mut s, 0);
+    move_back(&mut s);
+    assert_refused(&mut s, false);
+    s.expect(0, "key", "new");
+}
+
+#[test]
+fn a_copy_replaces_a_cluster_without_quorum_and_is_not_checked_again() {
+    let mut s = with_copy();
+    s.kill(1);
+    move_back(&mut s);
+    s.restart(2);
+    s.wait(seconds(15));
+    s.expect(2, "key", "copy");
+    s.expect_unavailable(0);
+
+    s.kill(2);
+    s.restart(1);
+    s.wait(seconds(5));
+    s.restart(2);
+    s.wait(seconds(15));
+    s.expect(2, "key", "copy");
+    (0..2).for_each(|at| s.expect_unavailable(at));
+}
+
+#[test]
+fn a_copy_restarts_at_its_own_address_beside_the_original() {
+    let mut s = with_copy();
+    s.restart(3);
+    s.expect(3, "key", "copy");
+    (0..2).for_each(|at| s.expect(at, "key", "new"));
+}
+
+#[test]
+fn a_copy_restarts_beside_its_new_members_at_the_original_addresses() {
+    let mut s = without_third();
+    s.copy_to(2, 3);
+    (0..2).for_each(|at| s.wipe(at));
+    start_with_flag(&mut s, 3);
+    s.set(3, Flag::ForceNewCluster(false));
+    set_peer_urls(&mut s, 3, 2, &[3]);
+    (0..2).for_each(|at| s.join(at));
+    s.put(3, "key", "copy");
+    for loses_history in [false, true] {
+        s.kill(3);
+        if loses_history {
+            s.damage_history(3);
+        }
+        s.restart(3);
+        s.expect(3, "key", "copy");
+    }
+}
+
+#[test]
+fn after_a_power_cut_in_its_forced_start_a_copy_is_refused_or_still_a_member() {
+    let mut outcomes = Vec::new();
+    for writes in 0.. {
+        let mut s = without_third();
+        s.copy_to(2, 3);
+        s.plan_write_fault(3, writes, WriteFault::PowerCut);
+        s.force(3);
+        s.until("the power fails, or the start ends", |s| {
+            !s.awaits_write_fault(3) || s.replica(3).is_some()
+        });
+        let has_ended = s.awaits_write_fault(3);
+        move_back(&mut s);
+        s.restart(2);
+        s.wait(seconds(15));
+        (0..2).for_each(|at| s.expect(at, "key", "new"));
+        outcomes.push(s.replica(2).is_some());
+        if s.replica(2).is_some() {
+            s.expect(2, "key", "new");
+        }
+        if has_ended {
+            break;
+        }
+    }
+    assert!(
+        outcomes.starts_with(&[true, true]) && outcomes.ends_with(&[false, false]),
+        "{outcomes:?}"
+    );
+}
