@@ -1,7 +1,7 @@
 //! What a member remembers of its original cluster after it was forced as a copy.
 //!
 //! A copy at an unlisted peer URL may always be forced, because the original cluster never reaches it. That
-//! no longer holds if the data directory later moves to a listed URL, so the check is made up for then.
+//! no longer holds if the data directory later moves to a listed URL, so the check is made then.
 //!
 //! A *history* is one line of committed log entries, begun by a bootstrap, a restore or
 //! `--force-new-cluster`.
@@ -14,7 +14,10 @@ use quorra_core::store::membership::Membership;
 use serde::{Deserialize, Serialize};
 
 use super::peers::HISTORY;
-use super::{Answer, HttpAnswer, PeerSurvey};
+use super::{Answer, Found, HttpAnswer, PeerSurvey};
+
+/// How many of a copy's own histories are remembered.
+const HISTORIES_MAX: usize = 8;
 
 /// The cluster that `--force-new-cluster` leaves, as the member's data described it before. It is stored as
 /// JSON, so the names of its fields must not change.
@@ -72,37 +75,88 @@ impl Original {
     pub(super) fn has_peer(&self, id: MemberId) -> bool {
         id != self.member && self.membership.members.contains_key(&id)
     }
+}
 
-    /// Whether this response to `GET /members` is from a member that was added to the copy, whose history is
-    /// `current`. Such a member can have the address of an original one.
+/// A directory that was forced as a copy. It is stored as JSON, so the names of its fields must not change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ForcedCopy {
+    /// The cluster that it was copied from.
+    pub original: Original,
+    /// `--initial-advertise-peer-urls` in the forced start.
+    advertised: Vec<String>,
+    /// The histories with which the copy has started since, oldest first. It gets another if it is forced again.
+    pub(super) histories: Vec<HistoryId>,
+    /// A start was refused for a conflict with the original cluster. Without this, a service manager would repeat
+    /// the start until the other side happens to be down.
+    pub(super) is_contested: bool,
+    /// The copy has already started at a listed URL, although some of the original members did not respond.
+    pub(super) has_waited: bool,
+}
+
+impl ForcedCopy {
+    /// `is_contested` says that the original cluster is already known to continue without this member.
     #[must_use]
-    pub fn is_from_copy(
-        &self,
-        current: Option<HistoryId>,
-        result: &Result<HttpAnswer, String>,
-    ) -> bool {
+    pub fn new(original: Original, advertised: Vec<String>, is_contested: bool) -> Self {
+        Self { original, advertised, histories: Vec::new(), is_contested, has_waited: false }
+    }
+
+    pub(super) fn add_history(&mut self, history: HistoryId) {
+        if !self.histories.contains(&history) {
+            self.histories.push(history);
+            self.histories.drain(..self.histories.len().saturating_sub(HISTORIES_MAX));
+        }
+    }
+
+    /// Like [`Original::survey`]. A copy may have kept its original's flags, so a URL that it has advertised from
+    /// the beginning does not show that it has moved.
+    #[must_use]
+    pub fn survey(&self, mut advertised: Vec<String>) -> PeerSurvey {
+        advertised.retain(|it| !self.advertised.contains(it));
+        self.original.survey(advertised)
+    }
+
+    /// Whether this response to `GET /members` is from a member that was added to the copy. Such a member can have
+    /// the address of an original one.
+    #[must_use]
+    pub fn has_member(&self, result: &Result<HttpAnswer, String>) -> bool {
         match result.as_ref().ok().and_then(|it| it.history(HISTORY)) {
-            Some(history) => Some(history) == current,
+            Some(history) => self.histories.contains(&history),
             // Version 0.3.0 does not name its history. Unlike etcd, it reports its applied index.
             None => Answer::read(result).running().is_some_and(|it| {
-                it.applied.is_some() && !it.members.iter().any(|member| self.has_peer(member.id))
+                it.applied.is_some()
+                    && !it.members.iter().any(|member| self.original.has_peer(member.id))
             }),
         }
     }
 }
 
 /// What a forced copy finds at the peer URLs of its [`Original`].
+///
+/// Only the lists of that cluster's own members say which URLs these are. A successor may descend from the copy,
+/// and then lists the URL at which the copy has always run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CopyCheck {
     /// This process runs at none of them.
     Elsewhere,
-    /// It runs at one of them, and `--force-new-cluster` would take effect there.
-    Clear,
+    /// It runs at one of them, and `--force-new-cluster` would take effect there. These URLs have not responded.
+    Clear(Vec<String>),
     /// It runs at one of them, and the original cluster continues. The text says how.
     Conflict(String),
     /// It runs at one of them, and a peer has not shown whether it continues that cluster. The text names it.
     Inconclusive(String),
+}
+
+impl CopyCheck {
+    /// The result of a survey at a listed URL that has found no other conflict.
+    #[must_use]
+    pub fn of_votes(survey: &PeerSurvey) -> Self {
+        match survey.urls(&[Found::Intact]).filter(|_| survey.has_running_majority()) {
+            Some(urls) => Self::Conflict(format!("most of the other voters still run, at {urls}")),
+            None => Self::Clear(survey.unreachable().into_iter().flatten().cloned().collect()),
+        }
+    }
 }
 
 #[cfg(test)]
@@ -116,18 +170,23 @@ mod tests {
         let entry = serde_json::json!({"id": peer.0, "peerURLs": ["http://peer"]});
         let mut membership = Membership::default();
         membership.members.insert(peer, crate::procedures::peers::member(&entry).expect("valid"));
-        let original = Original::of_etcd(MemberId(1), membership, true);
+        let mut copy =
+            ForcedCopy::new(Original::of_etcd(MemberId(1), membership, true), Vec::new(), false);
+        [7, 9, 7].into_iter().for_each(|it| copy.add_history(HistoryId(it)));
         let is_from_copy = |header: (&str, &str), listed: MemberId| {
             let headers = [(CLUSTER, "1"), header].map(|(name, it)| (name.into(), it.into()));
             let body = format!(r#"[{{"id":1}},{{"id":{}}}]"#, listed.0).into();
             let answer = HttpAnswer { status: 200, headers: headers.into(), body };
-            original.is_from_copy(Some(HistoryId(7)), &Ok(answer))
+            copy.has_member(&Ok(answer))
         };
         assert!(is_from_copy((HISTORY, "7"), MemberId(2)));
         assert!(!is_from_copy((HISTORY, "8"), MemberId(2)));
         assert!(is_from_copy((APPLIED, "9"), MemberId(2)));
         assert!(!is_from_copy((APPLIED, "9"), peer));
         assert!(!is_from_copy(("Server", "etcd"), MemberId(2)));
-        assert!(!original.is_from_copy(None, &Err("refused".into())));
+        assert!(!copy.has_member(&Err("refused".into())));
+
+        (10..17).for_each(|it| copy.add_history(HistoryId(it)));
+        assert!(copy.histories.iter().map(|it| it.0).eq(9..17));
     }
 }

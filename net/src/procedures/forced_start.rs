@@ -9,17 +9,18 @@
 
 use std::time::Duration;
 
-use quorra_core::history::HistoryId;
 use quorra_core::replica::Former;
 
 use super::peers::{HISTORY, ROOT, has_published};
 use super::rejoin::PAUSE;
-use super::{Answer, CopyCheck, Environment, Found, HttpAnswer, Level, Original, PeerSurvey};
+use super::{
+    Answer, CopyCheck, Environment, ForcedCopy, Found, HttpAnswer, Level, Original, PeerSurvey,
+};
 use crate::arbitration::Record;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for the peers to start, if the flag was already set at an earlier start.
-const LEFT_ON_WAIT: Duration = Duration::from_secs(20);
+pub(super) const LEFT_ON_WAIT: Duration = Duration::from_secs(20);
 /// A response header that says that its sender is still deciding about `--force-new-cluster`. The value is
 /// random for each start.
 const STARTING: &str = "X-Quorra-Starting";
@@ -59,8 +60,9 @@ impl ForcedStart {
     }
 
     /// For [`Self::check_copy`]. The operator has not asked for a forced start now, as if the flag was left on.
-    pub(super) fn of_copy(former: Original, advertised: Vec<String>, nonce: u64) -> Self {
-        let (record, survey) = (Record::default(), former.survey(advertised));
+    pub(super) fn of_copy(copy: &ForcedCopy, advertised: Vec<String>, nonce: u64) -> Self {
+        let (former, record, survey) =
+            (copy.original.clone(), Record::default(), copy.survey(advertised));
         Self {
             former,
             is_intact: true,
@@ -88,7 +90,7 @@ impl ForcedStart {
     pub(super) async fn decide(&self, environment: &impl Environment) -> Outcome {
         let (began, mut is_logged) = (environment.now(), false);
         loop {
-            let survey = self.ask(environment, |it| self.classify(it)).await;
+            let survey = self.ask(environment, None).await;
             if !survey.is_at_listed_url() {
                 if let Some(text) = survey.copy_warning() {
                     environment.log(Level::Warning, &text);
@@ -119,41 +121,36 @@ impl ForcedStart {
         }
     }
 
-    /// Asks the peers of the cluster from which this member was forced as a copy. `current` is the copy's
-    /// history.
+    /// Asks the peers of the cluster from which this member was forced as a copy.
     pub(super) async fn check_copy(
         &self,
-        current: Option<HistoryId>,
+        copy: &ForcedCopy,
         environment: &impl Environment,
     ) -> CopyCheck {
-        let classify = |result: &_| match self.classify(result) {
-            Found::ThisProcess => Found::ThisProcess,
-            _ if self.former.is_from_copy(current, result) => Found::Other,
-            found => found,
-        };
-        let survey = self.ask(environment, classify).await;
+        let survey = self.ask(environment, Some(copy)).await;
         if !survey.is_at_listed_url() {
             CopyCheck::Elsewhere
         } else if let Some(urls) = survey.urls(&[Found::Successor, Found::Forcing]) {
             CopyCheck::Conflict(format!("that cluster was also forced or restored at {urls}"))
-        } else if survey.has_running_majority() {
-            let urls = survey.urls(&[Found::Intact]).unwrap_or_default();
-            CopyCheck::Conflict(format!("most of the other voters still run, at {urls}"))
         } else {
-            CopyCheck::Clear
+            CopyCheck::of_votes(&survey)
         }
     }
 
-    async fn ask(
-        &self,
-        environment: &impl Environment,
-        classify: impl Fn(&Result<HttpAnswer, String>) -> Found,
-    ) -> PeerSurvey {
+    async fn ask(&self, environment: &impl Environment, copy: Option<&ForcedCopy>) -> PeerSurvey {
         let mut survey = self.survey.clone();
         while let Some(urls) = survey.uncontacted() {
             let results = environment.ask_peers(&urls, "GET", "/members", TIMEOUT).await;
             for (url, result) in urls.into_iter().zip(&results) {
-                survey.record(url, classify(result), result);
+                match (self.classify(result), copy) {
+                    (Found::Successor | Found::Intact, Some(copy)) if copy.has_member(result) => {
+                        survey.record_without_list(url, Found::Other);
+                    }
+                    (Found::Successor, Some(_)) => {
+                        survey.record_without_list(url, Found::Successor)
+                    }
+                    (found, _) => survey.record(url, found, result),
+                }
             }
         }
         survey

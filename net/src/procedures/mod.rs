@@ -33,7 +33,7 @@ use prost::Message;
 pub use self::cluster::{Cluster, Survey};
 pub use self::decision::{Decision, Newcomer, decide, founder, restored_id};
 pub use self::error::{CallError, Error};
-pub use self::forced_copy::{CopyCheck, EtcdData, Original};
+pub use self::forced_copy::{CopyCheck, EtcdData, ForcedCopy, Original};
 pub use self::forced_start::ForcedStart;
 pub use self::join_history::{find_history, join_history};
 pub use self::peer_survey::{Found, PeerSurvey};

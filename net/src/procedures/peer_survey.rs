@@ -122,6 +122,11 @@ impl PeerSurvey {
         }
     }
 
+    /// Sets what was recognized at this URL, and reads no member list.
+    pub fn record_without_list(&mut self, url: String, found: Found) {
+        self.found.insert(url, found);
+    }
+
     /// Whether this process runs at its stored peer URL, or at any URL that its former peers connect to. If not,
     /// it runs on a copy of the data and may always be forced, because they never reach it.
     #[must_use]

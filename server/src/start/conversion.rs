@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use quorra_net::procedures::ForcedCopy;
 use quorra_net::procedures::start::ForcedCopies;
 
 use super::StartError;
@@ -11,6 +12,7 @@ use crate::reactor::Listening;
 use crate::reactor::network::MemberTls;
 use crate::restore::etcd::{self, Takeover};
 use crate::storage::data_dir::{Contents, DataDir, install};
+use crate::transport::urls;
 
 /// Whether [`convert`] is going to make a change that cannot be undone.
 pub(crate) fn is_needed(directory: &DataDir) -> bool {
@@ -31,13 +33,15 @@ pub(super) fn convert(
             let began = Instant::now();
             let takeover = Takeover::read(directory, config.force_new_cluster)?;
             let original = former_peers::original(&takeover);
-            let peers = FormerPeers::new(&original, config, tls, began.elapsed())?;
+            let advertised = urls::strings(&config.advertise_peer_urls);
+            let survey = original.survey(advertised.clone());
+            let peers = FormerPeers::new(&original, survey, config, tls, began.elapsed())?;
             let marker = directory.target().member.join(CONTESTED);
             peers.unless_running(&marker, listeners, |is_copy| {
                 // This also replaces what an interrupted attempt at another peer URL has stored.
                 let mut copies = ForcedCopies::default();
                 if is_copy {
-                    copies.add(original.clone(), marker.exists());
+                    copies.add(ForcedCopy::new(original.clone(), advertised, marker.exists()));
                 }
                 copies.store(&mut directory.record_files())?;
                 takeover.install(directory).map_err(StartError::from)

@@ -12,10 +12,11 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use quorra_core::history::HistoryId;
 use quorra_core::store::membership::{Member, Membership};
 use quorra_net::host::Listener;
-use quorra_net::procedures::{Answer, CopyCheck, Found, HttpAnswer, Original, PeerSurvey, Running};
+use quorra_net::procedures::{
+    Answer, CopyCheck, ForcedCopy, Found, HttpAnswer, Original, PeerSurvey, Running,
+};
 
 use super::etcd_probes::{Inconclusive, Probes, Rejection};
 use crate::flags::Config;
@@ -24,7 +25,6 @@ use crate::reactor::{EarlyProbes, Listening};
 use crate::restore::etcd::Takeover;
 use crate::storage::data_dir::{shell_word, write};
 use crate::system::entropy::Entropy;
-use crate::transport::urls;
 
 /// A header in the response to `GET /members`, with the value `CLUSTER/NONCE`. Its sender is in a forced
 /// takeover of that cluster. The nonce lets a process recognize its own response.
@@ -123,9 +123,9 @@ impl Responses {
 
     /// Records a peer whose list shows whom else to contact, but in which no majority is counted.
     fn record_uncounted(&mut self, url: String, found: Found, result: &Result<HttpAnswer, String>) {
-        // The survey treats a successor's list like that. The second call, which has no list, corrects `found`.
+        // The survey treats a successor's list like that. The second call corrects `found`.
         self.survey.record(url.clone(), Found::Successor, result);
-        self.survey.record(url, found, &Err(String::new()));
+        self.survey.record_without_list(url, found);
     }
 
     /// Describes the peers that continue the cluster without this member.
@@ -138,25 +138,17 @@ impl Responses {
         Some(format!("--force-new-cluster was also used at {urls}"))
     }
 
-    /// The URLs of the running members, if they are most of the other voters.
-    fn running_majority(&self) -> Option<String> {
-        self.survey.urls(&[Found::Intact]).filter(|_| self.survey.has_running_majority())
-    }
-
     /// What these responses mean for a copy that was taken over earlier.
     fn for_copy(&self) -> CopyCheck {
         if !self.survey.is_at_listed_url() {
-            CopyCheck::Elsewhere
-        } else if let Some(reason) = self.continuation() {
-            CopyCheck::Conflict(reason)
-        } else if let Some(urls) = self.running_majority() {
-            CopyCheck::Conflict(format!("most of the other voters still run, at {urls}"))
-        } else if let Some((url, reason)) = &self.unidentified {
-            CopyCheck::Inconclusive(format!(
+            return CopyCheck::Elsewhere;
+        }
+        match (self.continuation(), CopyCheck::of_votes(&self.survey), &self.unidentified) {
+            (Some(reason), ..) => CopyCheck::Conflict(reason),
+            (None, CopyCheck::Clear(_), Some((url, reason))) => CopyCheck::Inconclusive(format!(
                 "the etcd at {url} has not shown in this start whether it was forced ({reason})"
-            ))
-        } else {
-            CopyCheck::Clear
+            )),
+            (None, result, _) => result,
         }
     }
 
@@ -195,6 +187,7 @@ impl<'a> FormerPeers<'a> {
     /// large as this member's, so requests wait longer by `read_time`, the time that it took to read.
     pub(super) fn new(
         original: &'a Original,
+        survey: PeerSurvey,
         config: &Config,
         tls: &'a MemberTls,
         read_time: Duration,
@@ -207,7 +200,7 @@ impl<'a> FormerPeers<'a> {
                 timeout: TIMEOUT_MIN + read_time,
             },
             original,
-            survey: original.survey(urls::strings(&config.advertise_peer_urls)),
+            survey,
             nonce: Entropy::open()?.seed()?,
         })
     }
@@ -224,9 +217,9 @@ impl<'a> FormerPeers<'a> {
             return install(false);
         }
         self.announcing(listeners, "this member takes over etcd's data", || {
-            Self::check(&self.contact_all(|_| false), marker)?;
+            Self::check(&self.contact_all(None), marker)?;
             std::thread::sleep(PAUSE);
-            let responses = self.contact_all(|_| false);
+            let responses = self.contact_all(None);
             for warning in Self::check(&responses, marker)? {
                 log::warn!("{warning}");
             }
@@ -234,18 +227,18 @@ impl<'a> FormerPeers<'a> {
         })?
     }
 
-    /// Repeats the check for a copy that was taken over earlier, and now has the history `current`.
+    /// Repeats the check for a copy that was taken over earlier.
     pub(super) fn check_copy(
         &self,
-        current: Option<HistoryId>,
+        copy: &ForcedCopy,
         listeners: &mut [Listening],
     ) -> Result<CopyCheck, String> {
-        let check = || self.contact_all(|it| self.original.is_from_copy(current, it)).for_copy();
+        let check = || self.contact_all(Some(copy)).for_copy();
         self.announcing(
             listeners,
             "this member checks whether it was moved into its original cluster",
             || match check() {
-                CopyCheck::Clear => {
+                CopyCheck::Clear(_) => {
                     std::thread::sleep(PAUSE);
                     check()
                 }
@@ -287,15 +280,14 @@ impl<'a> FormerPeers<'a> {
             Err(contested(reason.into()))
         } else if let Some((url, reason)) = &responses.unidentified {
             Err(Conflict::Unidentified(url.clone(), reason.clone()))
-        } else if let Some(urls) = responses.running_majority() {
-            Err(Conflict::Running(urls))
+        } else if survey.has_running_majority() {
+            Err(Conflict::Running(survey.urls(&[Found::Intact]).unwrap_or_default()))
         } else {
             Ok(responses.warnings())
         }
     }
 
-    /// `is_ignored` recognizes responses that are not from the former cluster, although they have its ID.
-    fn contact_all(&self, is_ignored: impl Fn(&Result<HttpAnswer, String>) -> bool) -> Responses {
+    fn contact_all(&self, copy: Option<&ForcedCopy>) -> Responses {
         let mut responses = Responses {
             survey: self.survey.clone(),
             errors: BTreeMap::new(),
@@ -306,11 +298,21 @@ impl<'a> FormerPeers<'a> {
         while let Some(urls) = responses.survey.uncontacted() {
             let results = self.probes.member_lists(&urls);
             for (url, result) in urls.into_iter().zip(results) {
-                let peer = match is_ignored(&result) {
-                    true => Ok(Peer::Plain(Found::Other)),
-                    false => self.classify(&url, &result),
-                };
-                responses.record(url, peer, result);
+                let peer = self.classify(&url, &result);
+                let is_quorra =
+                    matches!(Answer::read(&result), Answer::Member(it) if !is_etcd(&it));
+                match (peer, copy) {
+                    // The original cluster runs etcd. A Quorra that has data of it belongs to the copy, or has
+                    // taken that cluster's place.
+                    (Ok(Peer::Plain(Found::Intact | Found::Successor)), Some(copy))
+                        if is_quorra =>
+                    {
+                        let found =
+                            if copy.has_member(&result) { Found::Other } else { Found::Successor };
+                        responses.survey.record_without_list(url, found);
+                    }
+                    (peer, _) => responses.record(url, peer, result),
+                }
             }
         }
         responses

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorra_core::disk::DiskRead;
-use quorra_core::history::HistoryId;
 use quorra_core::identity::Incarnation;
 use quorra_core::replica::{Bootstrap, Options, Recovery, Replica};
 use quorra_core::time::Now;
@@ -15,7 +14,7 @@ use quorra_net::host::Listener;
 use quorra_net::procedures::start::{
     self, Directory, Flags, Initial, Probes, Process, RecordFiles, Refusal, Started, Step,
 };
-use quorra_net::procedures::{CopyCheck, Level, Original};
+use quorra_net::procedures::{CopyCheck, ForcedCopy, Level};
 
 use super::former_peers::FormerPeers;
 use super::{StartError, notices};
@@ -182,14 +181,12 @@ impl Process<Locked<'_>> for Starter<'_> {
         Ok(if waits_for_peers { self.loading.suspended(wait)? } else { wait() }?)
     }
 
-    fn check_copy_of_etcd(
-        &mut self,
-        original: &Original,
-        current: Option<HistoryId>,
-    ) -> Result<CopyCheck, NoMember> {
+    fn check_copy_of_etcd(&mut self, copy: &ForcedCopy) -> Result<CopyCheck, NoMember> {
         self.listen()?;
-        let peers = FormerPeers::new(original, self.config, self.tls, Duration::ZERO)?;
-        Ok(peers.check_copy(current, &mut self.listeners)?)
+        let survey = copy.survey(urls::strings(&self.config.advertise_peer_urls));
+        let peers =
+            FormerPeers::new(&copy.original, survey, self.config, self.tls, Duration::ZERO)?;
+        Ok(peers.check_copy(copy, &mut self.listeners)?)
     }
 
     fn prepare(&mut self, first: Option<&Bootstrap>, found: &[Found]) -> Result<(), NoMember> {

@@ -682,7 +682,11 @@ fn a_converted_copy_starts_at_its_former_url_beside_a_single_survivor() {
     let [first, second, _] = &mut cluster.members[..] else { unreachable!() };
     first.kill();
     force_elsewhere(first);
+    // An unrelated cluster has the second address, so the copy has no silent member to wait for.
     second.kill();
+    std::fs::remove_dir_all(&second.data_dir).expect("it is there");
+    second.start_with(&[format!("--initial-cluster={}={}", second.name, second.peer)]);
+    second.wait_until_healthy();
     first.start();
     assert_eq!(value(first).as_deref(), Some("by the copy"));
     assert!(!first.data_dir.join("member/forced-copy").exists());
@@ -708,4 +712,15 @@ fn a_converted_copy_restarts_beside_its_new_member_at_a_former_url() {
     moved.kill();
     moved.start();
     assert_eq!(value(&moved).as_deref(), Some("with the new member"));
+
+    // After a second forced start, the member that it has removed still lists its URL.
+    second.kill();
+    moved.kill();
+    force(&mut moved);
+    put(&moved, "forced again");
+    moved.kill();
+    second.start();
+    wait_for_list(second, 2);
+    moved.start();
+    assert_eq!(value(&moved).as_deref(), Some("forced again"));
 }

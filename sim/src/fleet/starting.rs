@@ -15,7 +15,6 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use prost::Message;
-use quorra_core::history::HistoryId;
 use quorra_core::identity::Incarnation;
 use quorra_core::replica::{Bootstrap, Options, Recovery, Replica};
 use quorra_core::time::{Now, WallTime};
@@ -24,7 +23,7 @@ use quorra_net::procedures::start::{
     self, Flags, Initial, Probes, Process, Refusal, Started, Step,
 };
 use quorra_net::procedures::{
-    CallError, CopyCheck, Endpoint, Environment, HttpAnswer, Level, Original,
+    CallError, CopyCheck, Endpoint, Environment, ForcedCopy, HttpAnswer, Level,
 };
 
 use super::MILLISECOND;
@@ -105,11 +104,7 @@ impl<E: Environment + Clone> Process<LentDisk> for Driver<E> {
         Ok(work.await)
     }
 
-    fn check_copy_of_etcd(
-        &mut self,
-        _: &Original,
-        _: Option<HistoryId>,
-    ) -> Result<CopyCheck, StartError> {
+    fn check_copy_of_etcd(&mut self, _: &ForcedCopy) -> Result<CopyCheck, StartError> {
         unreachable!("the fleet has no etcd to copy")
     }
 

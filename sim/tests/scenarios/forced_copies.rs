@@ -61,12 +61,12 @@ fn a_copy_does_not_start_at_its_former_address_beside_a_forced_member() {
 }
 
 #[test]
-fn a_copy_replaces_a_cluster_without_quorum_and_is_not_checked_again() {
+fn a_copy_replaces_a_cluster_without_quorum() {
     let mut s = with_copy();
     s.kill(1);
     move_back(&mut s);
     s.restart(2);
-    s.wait(seconds(15));
+    s.wait(seconds(40));
     s.expect(2, "key", "copy");
     s.expect_unavailable(0);
 
@@ -87,8 +87,8 @@ fn a_copy_restarts_at_its_own_address_beside_the_original() {
     (0..2).for_each(|at| s.expect(at, "key", "new"));
 }
 
-#[test]
-fn a_copy_restarts_beside_its_new_members_at_the_original_addresses() {
+/// The original cluster is lost. The copy on m3 has new members on m0 and m1.
+fn grown() -> Scenario {
     let mut s = without_third();
     s.copy_to(2, 3);
     (0..2).for_each(|at| s.wipe(at));
@@ -97,6 +97,69 @@ fn a_copy_restarts_beside_its_new_members_at_the_original_addresses() {
     set_peer_urls(&mut s, 3, 2, &[3]);
     (0..2).for_each(|at| s.join(at));
     s.put(3, "key", "copy");
+    s
+}
+
+#[test]
+fn a_copy_that_is_forced_again_starts_beside_the_members_that_it_has_removed() {
+    for at in [3, 2] {
+        let mut s = grown();
+        (0..2).for_each(|at| s.kill(at));
+        start_with_flag(&mut s, 3);
+        s.put(3, "key", "forced again");
+        s.set(3, Flag::ForceNewCluster(false));
+        s.kill(3);
+        if at == 2 {
+            move_back(&mut s);
+        }
+        (0..2).for_each(|at| s.restart(at));
+        s.wait(seconds(5));
+        s.restart(at);
+        s.expect(at, "key", "forced again");
+    }
+}
+
+#[test]
+fn a_copy_starts_and_learns_of_its_removal_if_one_of_its_members_was_forced() {
+    let mut s = grown();
+    [1, 3].into_iter().for_each(|at| s.kill(at));
+    start_with_flag(&mut s, 0);
+    s.add_learner(3);
+    s.restart(3);
+    s.until("m3 starts", |s| s.replica(3).is_some());
+    s.until("m3 exits", |s| s.replica(3).is_none());
+    s.expect(0, "key", "copy");
+}
+
+#[test]
+fn a_moved_copy_waits_for_original_members_that_are_starting() {
+    let mut s = with_copy();
+    move_back(&mut s);
+    (0..2).for_each(|at| s.kill(at));
+    s.restart(2);
+    s.wait(seconds(10));
+    (0..2).for_each(|at| s.restart(at));
+    s.wait(seconds(30));
+    assert!(s.replica(2).is_none());
+    (0..2).for_each(|at| s.expect(at, "key", "new"));
+}
+
+#[test]
+fn a_moved_copy_is_checked_again_if_it_could_not_reach_the_original_members() {
+    let mut s = with_copy();
+    move_back(&mut s);
+    (0..2).for_each(|at| s.cut(at, 2));
+    s.restart(2);
+    s.expect(2, "key", "copy");
+    s.kill(2);
+    s.heal();
+    assert_refused(&mut s, false);
+    (0..2).for_each(|at| s.expect(at, "key", "new"));
+}
+
+#[test]
+fn a_copy_restarts_beside_its_new_members_at_the_original_addresses() {
+    let mut s = grown();
     for loses_history in [false, true] {
         s.kill(3);
         if loses_history {

@@ -5,14 +5,13 @@ use std::fmt;
 
 use bytes::Bytes;
 use quorra_core::disk::DiskRead;
-use quorra_core::history::HistoryId;
 use quorra_core::identity::{Incarnation, MemberId};
 use quorra_core::replica::{Bootstrap, Options, Recovery, Replica};
 use quorra_core::time::{Now, WallTime};
 use quorra_core::wal::Found;
 
 use super::Step;
-use crate::procedures::{CopyCheck, Environment, Level, Newcomer, Original, Running};
+use crate::procedures::{CopyCheck, Environment, ForcedCopy, Level, Newcomer, Running};
 
 /// A small file in `member/` that affects how the member starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -155,13 +154,9 @@ pub trait Process<D: Directory> {
         work: impl Future<Output = T>,
     ) -> Result<T, Self::Error>;
 
-    /// Contacts the etcd cluster whose data this member has taken over as a copy. `current` is the copy's
-    /// history. Only the server can do that, because it needs requests of etcd's peer protocol.
-    fn check_copy_of_etcd(
-        &mut self,
-        original: &Original,
-        current: Option<HistoryId>,
-    ) -> Result<CopyCheck, Self::Error>;
+    /// Contacts the etcd cluster whose data this member has taken over as a copy. Only the server can do that,
+    /// because it needs requests of etcd's peer protocol.
+    fn check_copy_of_etcd(&mut self, copy: &ForcedCopy) -> Result<CopyCheck, Self::Error>;
 
     /// Opens the ports, and does whatever else can fail before the member's files are written.
     fn prepare(&mut self, first: Option<&Bootstrap>, found: &[Found]) -> Result<(), Self::Error>;
