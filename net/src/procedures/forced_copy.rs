@@ -89,7 +89,7 @@ pub struct ForcedCopy {
     pub(super) histories: Vec<HistoryId>,
     /// A start was refused for a conflict with the original cluster. Without this, a service manager would repeat
     /// the start until the other side happens to be down.
-    pub(super) is_contested: bool,
+    pub is_contested: bool,
     /// The copy has already started at a listed URL, although some of the original members did not respond.
     pub(super) has_waited: bool,
 }
@@ -102,7 +102,7 @@ impl ForcedCopy {
     }
 
     pub(super) fn add_history(&mut self, history: HistoryId) {
-        if !self.histories.contains(&history) {
+        if !self.histories.contains(&history) && self.original.history != Some(history) {
             self.histories.push(history);
             self.histories.drain(..self.histories.len().saturating_sub(HISTORIES_MAX));
         }
@@ -112,29 +112,72 @@ impl ForcedCopy {
     /// the beginning does not show that it has moved.
     #[must_use]
     pub fn survey(&self, mut advertised: Vec<String>) -> PeerSurvey {
+        // The original cluster may have enabled or disabled peer TLS since, on the same ports.
+        let mut original = self.original.clone();
+        let stored = || self.original.membership.members.values().flat_map(|it| &it.peer_urls);
+        if stored().filter_map(|it| with_other_scheme(it)).any(|it| advertised.contains(&it)) {
+            for member in original.membership.members.values_mut() {
+                let others =
+                    Vec::from_iter(member.peer_urls.iter().filter_map(|it| with_other_scheme(it)));
+                member.peer_urls.extend(others);
+            }
+        }
         advertised.retain(|it| !self.advertised.contains(it));
-        self.original.survey(advertised)
+        original.survey(advertised)
     }
 
-    /// Whether this response to `GET /members` is from a member that was added to the copy. Such a member can have
-    /// the address of an original one.
+    /// Corrects what a forced start would have `found` in this response to `GET /members`. If there is a
+    /// correction, the response's member list must not be used.
+    ///
+    /// Only the original cluster's own members say which URLs are listed. A successor may descend from the copy,
+    /// and then lists the URL at which the copy has always run.
     #[must_use]
-    pub fn has_member(&self, result: &Result<HttpAnswer, String>) -> bool {
-        match result.as_ref().ok().and_then(|it| it.history(HISTORY)) {
-            Some(history) => self.histories.contains(&history),
+    pub fn correct(&self, found: Found, result: &Result<HttpAnswer, String>) -> Option<Found> {
+        match (found, Answer::read(result)) {
+            // A proxy may respond for a member that is down.
+            (Found::Other, Answer::Unknown(_)) => Some(Found::Nothing),
+            (Found::Intact | Found::Successor, _) if self.has_member(result) => Some(Found::Other),
+            (Found::Successor, _) => Some(found),
+            // A Quorra cannot be a member of an etcd cluster, so it has taken that cluster's place.
+            (Found::Intact, Answer::Member(it))
+                if self.original.etcd.is_some() && it.applied.is_some() =>
+            {
+                Some(Found::Successor)
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether the sender was added to the copy, and may have been forced since. Such a member can have the address
+    /// of an original one.
+    fn has_member(&self, result: &Result<HttpAnswer, String>) -> bool {
+        let (Ok(answer), Answer::Member(running)) = (result, Answer::read(result)) else {
+            return false;
+        };
+        match answer.history(HISTORY) {
+            Some(history) => {
+                let parent = running.parent.map(|it| it.id);
+                self.histories.iter().any(|it| *it == history || Some(*it) == parent)
+            }
             // Version 0.3.0 does not name its history. Unlike etcd, it reports its applied index.
-            None => Answer::read(result).running().is_some_and(|it| {
-                it.applied.is_some()
-                    && !it.members.iter().any(|member| self.original.has_peer(member.id))
-            }),
+            None => {
+                running.applied.is_some()
+                    && !running.members.iter().any(|it| self.original.has_peer(it.id))
+            }
         }
     }
 }
 
+/// The same address with `https` in place of `http`, or the reverse.
+fn with_other_scheme(url: &str) -> Option<String> {
+    match url.split_once("://")? {
+        ("http", address) => Some(format!("https://{address}")),
+        ("https", address) => Some(format!("http://{address}")),
+        _ => None,
+    }
+}
+
 /// What a forced copy finds at the peer URLs of its [`Original`].
-///
-/// Only the lists of that cluster's own members say which URLs these are. A successor may descend from the copy,
-/// and then lists the URL at which the copy has always run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CopyCheck {
@@ -162,16 +205,22 @@ impl CopyCheck {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::procedures::{APPLIED, CLUSTER, founder};
+    use crate::procedures::peers::member;
+    use crate::procedures::{APPLIED, CLUSTER};
+
+    /// The copy of member 1, whose peer was member 3.
+    fn copy() -> ForcedCopy {
+        let mut membership = Membership::default();
+        for id in [1, 3] {
+            let entry = serde_json::json!({"id": id, "peerURLs": [format!("http://{id}")]});
+            membership.members.insert(MemberId(id), member(&entry).expect("it is valid"));
+        }
+        ForcedCopy::new(Original::of_etcd(MemberId(1), membership, true), Vec::new(), false)
+    }
 
     #[test]
     fn a_member_of_the_copy_is_told_from_an_original_one() {
-        let peer = founder(&[], [&vec!["http://peer".to_owned()]], "").member;
-        let entry = serde_json::json!({"id": peer.0, "peerURLs": ["http://peer"]});
-        let mut membership = Membership::default();
-        membership.members.insert(peer, crate::procedures::peers::member(&entry).expect("valid"));
-        let mut copy =
-            ForcedCopy::new(Original::of_etcd(MemberId(1), membership, true), Vec::new(), false);
+        let (mut copy, peer) = (copy(), MemberId(3));
         [7, 9, 7].into_iter().for_each(|it| copy.add_history(HistoryId(it)));
         let is_from_copy = |header: (&str, &str), listed: MemberId| {
             let headers = [(CLUSTER, "1"), header].map(|(name, it)| (name.into(), it.into()));
@@ -188,5 +237,19 @@ mod tests {
 
         (10..17).for_each(|it| copy.add_history(HistoryId(it)));
         assert!(copy.histories.iter().map(|it| it.0).eq(9..17));
+    }
+
+    #[test]
+    fn the_page_of_a_proxy_counts_as_no_response() {
+        let page = HttpAnswer { status: 503, headers: Vec::new(), body: "no upstream".into() };
+        assert_eq!(copy().correct(Found::Other, &Ok(page)), Some(Found::Nothing));
+    }
+
+    #[test]
+    fn the_original_is_also_contacted_with_the_scheme_that_is_now_advertised() {
+        let contacted =
+            |url: &str| copy().survey(vec![url.into()]).uncontacted().expect("there are members");
+        assert_eq!(contacted("https://elsewhere"), ["http://1", "http://3"]);
+        assert_eq!(contacted("https://1"), ["http://1", "http://3", "https://1", "https://3"]);
     }
 }

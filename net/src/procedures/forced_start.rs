@@ -65,7 +65,8 @@ impl ForcedStart {
             (copy.original.clone(), Record::default(), copy.survey(advertised));
         Self {
             former,
-            is_intact: true,
+            // A copy that can no longer start at a listed URL must not keep a peer from being forced.
+            is_intact: !copy.is_contested,
             is_left_on: true,
             record,
             survey,
@@ -132,6 +133,8 @@ impl ForcedStart {
             CopyCheck::Elsewhere
         } else if let Some(urls) = survey.urls(&[Found::Successor, Found::Forcing]) {
             CopyCheck::Conflict(format!("that cluster was also forced or restored at {urls}"))
+        } else if survey.has_removed_member() {
+            CopyCheck::Conflict("a running member of that cluster has removed this one".into())
         } else {
             CopyCheck::of_votes(&survey)
         }
@@ -142,14 +145,10 @@ impl ForcedStart {
         while let Some(urls) = survey.uncontacted() {
             let results = environment.ask_peers(&urls, "GET", "/members", TIMEOUT).await;
             for (url, result) in urls.into_iter().zip(&results) {
-                match (self.classify(result), copy) {
-                    (Found::Successor | Found::Intact, Some(copy)) if copy.has_member(result) => {
-                        survey.record_without_list(url, Found::Other);
-                    }
-                    (Found::Successor, Some(_)) => {
-                        survey.record_without_list(url, Found::Successor)
-                    }
-                    (found, _) => survey.record(url, found, result),
+                let found = self.classify(result);
+                match copy.and_then(|it| it.correct(found, result)) {
+                    Some(found) => survey.record_without_list(url, found),
+                    None => survey.record(url, found, result),
                 }
             }
         }
@@ -204,6 +203,10 @@ impl ForcedStart {
             )
         } else if self.is_left_on && survey.has_quorum(self.is_intact) {
             Some("the flag was left on, and the cluster has its quorum. Remove the flag")
+        } else if survey.has_removed_member() {
+            Some(
+                "a running member has removed this one, and has newer data. Force that member instead, or stop it first",
+            )
         } else if finds(Found::Forcing) {
             Some("another member is starting with that flag too. Stop both, and force only one")
         } else {

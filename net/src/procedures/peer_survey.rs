@@ -152,6 +152,13 @@ impl PeerSurvey {
         self.votes().any(|it| 2 * it.intact > it.all - it.own)
     }
 
+    /// Whether a peer that has not paused or yielded has applied the removal of this member. Its list is at least
+    /// as new as the stored one, so it has not merely missed this member's addition.
+    pub(super) fn has_removed_member(&self) -> bool {
+        let mut lists = self.reported.iter().filter(|it| it.applied.is_some() && !it.is_withdrawn);
+        lists.any(|list| list.members.iter().all(|it| it.id != self.own))
+    }
+
     /// Whether there is a quorum after an ordinary start. `can_vote` says that this member's data is intact.
     pub(super) fn has_quorum(&self, can_vote: bool) -> bool {
         self.votes().any(|it| 2 * (it.intact + it.own * usize::from(can_vote)) > it.all)
@@ -299,6 +306,17 @@ mod tests {
         };
         assert!(!has_quorum(2), "it is behind the stored list");
         assert!(has_quorum(4));
+    }
+
+    #[test]
+    fn only_a_list_that_is_not_behind_shows_a_removal() {
+        let is_removed = |names, applied| {
+            survey(members("abc"), 'a', &[peer('b', members(names), applied)]).has_removed_member()
+        };
+        assert!(is_removed("bc", Some(4)));
+        assert!(
+            !is_removed("abc", Some(4)) && !is_removed("bc", Some(2)) && !is_removed("bc", None)
+        );
     }
 
     #[test]

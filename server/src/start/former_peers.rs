@@ -216,7 +216,7 @@ impl<'a> FormerPeers<'a> {
         if self.original.is_alone() {
             return install(false);
         }
-        self.announcing(listeners, "this member takes over etcd's data", || {
+        self.announcing(listeners, true, "this member takes over etcd's data", || {
             Self::check(&self.contact_all(None), marker)?;
             std::thread::sleep(PAUSE);
             let responses = self.contact_all(None);
@@ -236,6 +236,8 @@ impl<'a> FormerPeers<'a> {
         let check = || self.contact_all(Some(copy)).for_copy();
         self.announcing(
             listeners,
+            // A copy that can no longer start at a listed URL must not prevent the takeover of a peer.
+            !copy.is_contested,
             "this member checks whether it was moved into its original cluster",
             || match check() {
                 CopyCheck::Clear(_) => {
@@ -248,16 +250,17 @@ impl<'a> FormerPeers<'a> {
     }
 
     /// The peer ports announce this takeover from before the first request until the end of `work`, so of two
-    /// simultaneous takeovers at least one sees the other.
+    /// simultaneous takeovers at least one sees the other. Unless `may_start`, only this process
+    /// recognizes the response.
     fn announcing<T>(
         &self,
         listeners: &mut [Listening],
+        may_start: bool,
         reason: &str,
         work: impl FnOnce() -> T,
     ) -> Result<T, String> {
-        let response = self
-            .survey
-            .response(&format!("{TAKEOVER}: {}/{}\r\n", self.probes.cluster, self.nonce));
+        let cluster = if may_start { self.probes.cluster.to_string() } else { "none".into() };
+        let response = self.survey.response(&format!("{TAKEOVER}: {cluster}/{}\r\n", self.nonce));
         let peer_ports = listeners.iter_mut().filter(|it| it.kind() == Listener::Peer);
         EarlyProbes::serving(peer_ports, Some(response)).during(reason, work)
     }
@@ -299,19 +302,13 @@ impl<'a> FormerPeers<'a> {
             let results = self.probes.member_lists(&urls);
             for (url, result) in urls.into_iter().zip(results) {
                 let peer = self.classify(&url, &result);
-                let is_quorra =
-                    matches!(Answer::read(&result), Answer::Member(it) if !is_etcd(&it));
-                match (peer, copy) {
-                    // The original cluster runs etcd. A Quorra that has data of it belongs to the copy, or has
-                    // taken that cluster's place.
-                    (Ok(Peer::Plain(Found::Intact | Found::Successor)), Some(copy))
-                        if is_quorra =>
-                    {
-                        let found =
-                            if copy.has_member(&result) { Found::Other } else { Found::Successor };
-                        responses.survey.record_without_list(url, found);
-                    }
-                    (peer, _) => responses.record(url, peer, result),
+                let corrected = match (&peer, copy) {
+                    (Ok(Peer::Plain(found)), Some(copy)) => copy.correct(*found, &result),
+                    _ => None,
+                };
+                match corrected {
+                    Some(found) => responses.survey.record_without_list(url, found),
+                    None => responses.record(url, peer, result),
                 }
             }
         }

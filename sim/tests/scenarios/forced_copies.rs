@@ -1,5 +1,7 @@
 //! A data directory is forced as a copy on m3, and later starts there again or at its former address, m2.
 
+use std::time::Duration;
+
 use quorra_sim::scenario::{Flag, Scenario, WriteFault};
 
 use crate::force_flag::{start_with_flag, without_third};
@@ -129,6 +131,52 @@ fn a_copy_starts_and_learns_of_its_removal_if_one_of_its_members_was_forced() {
     s.until("m3 starts", |s| s.replica(3).is_some());
     s.until("m3 exits", |s| s.replica(3).is_none());
     s.expect(0, "key", "copy");
+}
+
+#[test]
+fn a_moved_copy_joins_the_history_of_a_member_that_was_added_to_it() {
+    let mut s = grown();
+    s.restart(3);
+    set_peer_urls(&mut s, 0, 3, &[2]);
+    move_back(&mut s);
+    s.kill(1);
+    start_with_flag(&mut s, 0);
+    s.restart(2);
+    s.wait(seconds(15));
+    s.expect_unavailable(2);
+    s.join_history(2);
+    s.expect(2, "key", "copy");
+}
+
+#[test]
+fn a_refused_copy_does_not_prevent_the_forced_start_of_an_original_member() {
+    let mut s = with_copy();
+    move_back(&mut s);
+    assert_refused(&mut s, false);
+    // The silent host prolongs each check.
+    s.power_off(1);
+    s.restart(2);
+    s.wait(Duration::from_millis(100));
+    start_with_flag(&mut s, 0);
+    s.expect(0, "key", "new");
+}
+
+#[test]
+fn a_removed_member_does_not_serve_beside_a_survivor_that_knows_of_its_removal() {
+    for is_copy in [false, true] {
+        let mut s = if is_copy { with_copy() } else { without_third() };
+        s.kill(3);
+        s.retire(&[2]);
+        s.kill(1);
+        if is_copy {
+            move_back(&mut s);
+        }
+        s.force(2);
+        s.wait(seconds(30));
+        s.restart(1);
+        s.expect(0, "key", "new");
+        assert!(s.try_put(2, "key", "second writer").is_err());
+    }
 }
 
 #[test]
