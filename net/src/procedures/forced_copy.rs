@@ -10,10 +10,10 @@ use quorra_core::history::HistoryId;
 use quorra_core::identity::MemberId;
 use quorra_core::raft::Index;
 use quorra_core::replica::Former;
-use quorra_core::store::membership::Membership;
+use quorra_core::store::membership::{Member, Membership};
 use serde::{Deserialize, Serialize};
 
-use super::peers::HISTORY;
+use super::peers::{HISTORY, ROOT};
 use super::{Answer, Found, HttpAnswer, PeerSurvey};
 
 /// How many of a copy's own histories are remembered.
@@ -61,8 +61,23 @@ impl Original {
     /// A survey of its peer URLs, before any request. `advertised` is `--initial-advertise-peer-urls`.
     #[must_use]
     pub fn survey(&self, advertised: Vec<String>) -> PeerSurvey {
-        let stored = self.membership.members.values().cloned().collect();
+        let stored = self.members_for(&advertised);
         PeerSurvey::new(self.member, stored, advertised).with_committed(self.committed)
+    }
+
+    /// Its members. If `advertised` suggests that they have switched peer TLS on or off since, on the same ports,
+    /// each has its URLs with both schemes.
+    fn members_for(&self, advertised: &[String]) -> Vec<Member> {
+        let mut members = Vec::from_iter(self.membership.members.values().cloned());
+        let switched = |member: &Member| {
+            Vec::from_iter(member.peer_urls.iter().filter_map(|it| with_other_scheme(it)))
+        };
+        if members.iter().flat_map(switched).any(|it| advertised.contains(&it)) {
+            for member in &mut members {
+                member.peer_urls.extend(switched(member));
+            }
+        }
+        members
     }
 
     /// Whether it has no other member.
@@ -112,18 +127,10 @@ impl ForcedCopy {
     /// the beginning does not show that it has moved.
     #[must_use]
     pub fn survey(&self, mut advertised: Vec<String>) -> PeerSurvey {
-        // The original cluster may have enabled or disabled peer TLS since, on the same ports.
-        let mut original = self.original.clone();
-        let stored = || self.original.membership.members.values().flat_map(|it| &it.peer_urls);
-        if stored().filter_map(|it| with_other_scheme(it)).any(|it| advertised.contains(&it)) {
-            for member in original.membership.members.values_mut() {
-                let others =
-                    Vec::from_iter(member.peer_urls.iter().filter_map(|it| with_other_scheme(it)));
-                member.peer_urls.extend(others);
-            }
-        }
+        let stored = self.original.members_for(&advertised);
         advertised.retain(|it| !self.advertised.contains(it));
-        original.survey(advertised)
+        PeerSurvey::new(self.original.member, stored, advertised)
+            .with_committed(self.original.committed)
     }
 
     /// Corrects what a forced start would have `found` in this response to `GET /members`. If there is a
@@ -156,8 +163,9 @@ impl ForcedCopy {
         };
         match answer.history(HISTORY) {
             Some(history) => {
-                let parent = running.parent.map(|it| it.id);
-                self.histories.iter().any(|it| *it == history || Some(*it) == parent)
+                // Below format level 3 there is no parent. The root is the copy's own only after a takeover.
+                let lineage = [Some(history), running.parent.map(|it| it.id), answer.history(ROOT)];
+                lineage.iter().flatten().any(|it| self.histories.contains(it))
             }
             // Version 0.3.0 does not name its history. Unlike etcd, it reports its applied index.
             None => {
@@ -235,6 +243,12 @@ mod tests {
         assert!(!is_from_copy(("Server", "etcd"), MemberId(2)));
         assert!(!copy.has_member(&Err("refused".into())));
 
+        let headers = [(CLUSTER, "1"), (HISTORY, "8"), (ROOT, "7")]
+            .map(|(name, it)| (name.into(), it.into()));
+        let forced =
+            HttpAnswer { status: 200, headers: headers.into(), body: r#"[{"id":2}]"#.into() };
+        assert!(copy.has_member(&Ok(forced)));
+
         (10..17).for_each(|it| copy.add_history(HistoryId(it)));
         assert!(copy.histories.iter().map(|it| it.0).eq(9..17));
     }
@@ -251,5 +265,7 @@ mod tests {
             |url: &str| copy().survey(vec![url.into()]).uncontacted().expect("there are members");
         assert_eq!(contacted("https://elsewhere"), ["http://1", "http://3"]);
         assert_eq!(contacted("https://1"), ["http://1", "http://3", "https://1", "https://3"]);
+        let first = copy().original.survey(vec!["https://1".into()]).uncontacted();
+        assert_eq!(first, Some(contacted("https://1")));
     }
 }

@@ -13,7 +13,7 @@ use quorra_core::raft::Index;
 use quorra_core::store::membership::Member;
 use serde_json::{Value, json};
 
-use super::peers::member;
+use super::peers::{has_published, member};
 use super::{Answer, HttpAnswer, Running};
 
 /// How many URLs are contacted besides the stored ones. In the server, each request needs a thread.
@@ -152,11 +152,13 @@ impl PeerSurvey {
         self.votes().any(|it| 2 * it.intact > it.all - it.own)
     }
 
-    /// Whether a peer that has not paused or yielded has applied the removal of this member. Its list is at least
-    /// as new as the stored one, so it has not merely missed this member's addition.
+    /// Whether a peer that has not paused or yielded has applied the removal of this member.
     pub(super) fn has_removed_member(&self) -> bool {
+        // A member publishes its client URLs after its addition was committed. A list that is not behind
+        // `committed` has then not merely missed that addition.
+        let has_joined = self.stored.iter().any(|it| it.id == self.own && has_published(it));
         let mut lists = self.reported.iter().filter(|it| it.applied.is_some() && !it.is_withdrawn);
-        lists.any(|list| list.members.iter().all(|it| it.id != self.own))
+        has_joined && lists.any(|list| list.members.iter().all(|it| it.id != self.own))
     }
 
     /// Whether there is a quorum after an ordinary start. `can_vote` says that this member's data is intact.
@@ -311,8 +313,12 @@ mod tests {
     #[test]
     fn only_a_list_that_is_not_behind_shows_a_removal() {
         let is_removed = |names, applied| {
-            survey(members("abc"), 'a', &[peer('b', members(names), applied)]).has_removed_member()
+            let mut stored = members("abc");
+            stored[0].client_urls.push("published".into());
+            survey(stored, 'a', &[peer('b', members(names), applied)]).has_removed_member()
         };
+        let joining = survey(members("abc"), 'a', &[peer('b', members("bc"), Some(4))]);
+        assert!(!joining.has_removed_member());
         assert!(is_removed("bc", Some(4)));
         assert!(
             !is_removed("abc", Some(4)) && !is_removed("bc", Some(2)) && !is_removed("bc", None)
