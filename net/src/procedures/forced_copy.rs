@@ -65,16 +65,24 @@ impl Original {
         PeerSurvey::new(self.member, stored, advertised).with_committed(self.committed)
     }
 
-    /// Its members. If `advertised` suggests that they have switched peer TLS on or off since, on the same ports,
-    /// each has its URLs with both schemes.
+    /// Whether one of `advertised` differs from a stored URL only in its scheme. Either the cluster has switched
+    /// peer TLS on or off since, or this start has the wrong TLS flags. It may then reach no peer, so a forced
+    /// start is checked now, and is also remembered like a copy.
+    #[must_use]
+    pub fn has_other_scheme(&self, advertised: &[String]) -> bool {
+        let stored = self.membership.members.values().flat_map(|it| &it.peer_urls);
+        let mut switched = stored.clone().filter_map(|it| with_other_scheme(it));
+        switched.any(|url| advertised.contains(&url) && stored.clone().all(|it| *it != url))
+    }
+
+    /// Its members. With [`Self::has_other_scheme`], each has its URLs with both schemes.
     fn members_for(&self, advertised: &[String]) -> Vec<Member> {
         let mut members = Vec::from_iter(self.membership.members.values().cloned());
-        let switched = |member: &Member| {
-            Vec::from_iter(member.peer_urls.iter().filter_map(|it| with_other_scheme(it)))
-        };
-        if members.iter().flat_map(switched).any(|it| advertised.contains(&it)) {
-            for member in &mut members {
-                member.peer_urls.extend(switched(member));
+        if self.has_other_scheme(advertised) {
+            for Member { peer_urls, .. } in &mut members {
+                peer_urls.extend(Vec::from_iter(
+                    peer_urls.iter().filter_map(|it| with_other_scheme(it)),
+                ));
             }
         }
         members
@@ -113,7 +121,9 @@ impl ForcedCopy {
     /// `is_contested` says that the original cluster is already known to continue without this member.
     #[must_use]
     pub fn new(original: Original, advertised: Vec<String>, is_contested: bool) -> Self {
-        Self { original, advertised, histories: Vec::new(), is_contested, has_waited: false }
+        // A forced start at the member's own address does not wait for silent members, so neither do later ones.
+        let has_waited = original.has_other_scheme(&advertised);
+        Self { original, advertised, histories: Vec::new(), is_contested, has_waited }
     }
 
     pub(super) fn add_history(&mut self, history: HistoryId) {

@@ -181,7 +181,14 @@ impl PeerSurvey {
         let here = BTreeSet::from_iter(here.map(|it| it.id));
         let others = self.members().filter(|it| !here.contains(&it.id));
         let silent = others.filter(|it| self.found_at(it) == Found::Nothing);
-        silent.map(|it| it.peer_urls.as_slice()).collect()
+        let silent = BTreeSet::from_iter(silent.map(|it| it.peer_urls.as_slice()));
+        // One list may have more URLs of a member than another.
+        let is_part = |urls: &[String]| {
+            silent
+                .iter()
+                .any(|all| all.len() > urls.len() && urls.iter().all(|it| all.contains(it)))
+        };
+        silent.iter().copied().filter(|urls| !is_part(urls)).collect()
     }
 
     /// The entries of all lists.
@@ -372,6 +379,13 @@ mod tests {
         assert!(copy.copy_warning().is_some_and(|it| it.ends_with("runs at a, b")));
         assert_eq!(Vec::from_iter(copy.unreachable()), [["c"]]);
         assert!(survey(stored(), 'x', &[('a', Other, None)]).is_at_listed_url());
+    }
+
+    #[test]
+    fn a_silent_member_is_reported_once() {
+        let stored = vec![member('a', "a"), member('b', "b"), member('c', "cz")];
+        let survey = survey(stored, 'a', &[peer('b', members("abc"), None)]);
+        assert_eq!(Vec::from_iter(survey.unreachable()), [["c", "z"]]);
     }
 
     #[test]

@@ -724,3 +724,36 @@ fn a_converted_copy_restarts_beside_its_new_member_at_a_former_url() {
     moved.start();
     assert_eq!(value(&moved).as_deref(), Some("forced again"));
 }
+
+#[test]
+fn a_member_that_was_forced_with_the_wrong_tls_flags_is_checked_at_its_next_start() {
+    if !has_etcd() {
+        return;
+    }
+    for is_takeover in [true, false] {
+        let mut cluster = Cluster::new("takeover-other-scheme", 3);
+        for member in &mut cluster.members {
+            if is_takeover { member.start_as(ETCD) } else { member.start() }
+        }
+        cluster.members.iter().for_each(|member| put(member, "old"));
+        cluster.members.iter_mut().for_each(Member::kill);
+        let (first, others) = cluster.members.split_first_mut().expect("there are three");
+        let secure = first.peer.to_string().replace("http:", "https:");
+        first.start_with(&[
+            "--force-new-cluster".to_owned(),
+            "--peer-auto-tls".to_owned(),
+            format!("--listen-peer-urls={secure}"),
+            format!("--initial-advertise-peer-urls={secure}"),
+        ]);
+        put(first, "forced");
+        first.kill();
+
+        for member in &mut *others {
+            if is_takeover { member.start_as(ETCD) } else { member.start() }
+        }
+        others.iter().for_each(|member| put(member, "by the quorum"));
+        first.start();
+        assert_copy_is_refused(first, "most of the other voters still run");
+        put(&others[0], "later");
+    }
+}
