@@ -186,8 +186,12 @@ impl Member {
 
     /// Waits until the process exits by itself.
     pub(crate) fn wait_for_end(&mut self) -> ExitStatus {
-        let mut child = self.child.take().expect("the member runs");
-        wait_for("the process to end", || child.try_wait().expect("a child can be asked"))
+        // The child stays in place meanwhile, so that it is killed if the wait times out.
+        let child = self.child.as_mut().expect("the member runs");
+        let status =
+            wait_for("the process to end", || child.try_wait().expect("a child can be asked"));
+        self.child = None;
+        status
     }
 
     pub(crate) fn process_id(&self) -> u32 {
