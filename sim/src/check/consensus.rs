@@ -43,7 +43,7 @@ pub struct Consensus {
     hashes: BTreeMap<Index, u64>,
     members: BTreeMap<MemberId, Seen>,
     highest_term: Term,
-    /// When the first leader was seen.
+    /// When a member first led the highest term.
     led_since: Option<u64>,
     /// How many terms began more than `START` after `led_since`.
     late_terms: u64,
@@ -158,7 +158,8 @@ impl Consensus {
         Rule::SameEntries.require(view.applied_index <= view.commit_index, || {
             format!("member {member} has applied {} uncommitted", view.applied_index)
         })?;
-        if view.leads {
+        // With slow disks, a candidate can win after the next term has begun. That does not end the election.
+        if view.leads && view.term >= self.highest_term {
             self.led_since.get_or_insert(now);
         }
         if view.term > self.highest_term {
@@ -387,6 +388,20 @@ mod tests {
     fn broken(verdict: Verdict, rule: &str) {
         let violation = verdict.expect_err("the rule is broken").0;
         assert!(violation.contains(rule), "{violation}");
+    }
+
+    #[test]
+    fn the_first_election_ends_with_a_leader_of_the_highest_term() {
+        let mut consensus = Consensus::default();
+        let mut show = |seconds: u64, member, term, leads| {
+            let view = View { leads, ..view(term, 0, 0, 0) };
+            assert_eq!(consensus.shows(seconds * START, member, view, |_| None), Ok(()));
+            consensus.was_quiet()
+        };
+        assert_eq!(show(0, B, 3, false), Ok(()));
+        assert_eq!(show(0, A, 2, true), Ok(()));
+        assert_eq!(show(2, B, 4, true), Ok(()));
+        broken(show(4, A, 5, false), "1 terms up to 5");
     }
 
     #[test]
