@@ -10,7 +10,7 @@ use quorra_core::history::HistoryId;
 use quorra_core::identity::MemberId;
 use quorra_core::raft::Index;
 use quorra_core::replica::Former;
-use quorra_core::store::membership::{Member, Membership};
+use quorra_core::store::membership::Membership;
 use serde::{Deserialize, Serialize};
 
 use super::peers::{HISTORY, ROOT};
@@ -61,31 +61,12 @@ impl Original {
     /// A survey of its peer URLs, before any request. `advertised` is `--initial-advertise-peer-urls`.
     #[must_use]
     pub fn survey(&self, advertised: Vec<String>) -> PeerSurvey {
-        let stored = self.members_for(&advertised);
+        self.survey_of_stored_urls(advertised).with_both_schemes(&[])
+    }
+
+    fn survey_of_stored_urls(&self, advertised: Vec<String>) -> PeerSurvey {
+        let stored = Vec::from_iter(self.membership.members.values().cloned());
         PeerSurvey::new(self.member, stored, advertised).with_committed(self.committed)
-    }
-
-    /// Whether one of `advertised` differs from a stored URL only in its scheme. Either the cluster has switched
-    /// peer TLS on or off since, or this start has the wrong TLS flags. It may then reach no peer, so a forced
-    /// start is checked now, and is also remembered like a copy.
-    #[must_use]
-    pub fn has_other_scheme(&self, advertised: &[String]) -> bool {
-        let stored = self.membership.members.values().flat_map(|it| &it.peer_urls);
-        let mut switched = stored.clone().filter_map(|it| with_other_scheme(it));
-        switched.any(|url| advertised.contains(&url) && stored.clone().all(|it| *it != url))
-    }
-
-    /// Its members. With [`Self::has_other_scheme`], each has its URLs with both schemes.
-    fn members_for(&self, advertised: &[String]) -> Vec<Member> {
-        let mut members = Vec::from_iter(self.membership.members.values().cloned());
-        if self.has_other_scheme(advertised) {
-            for Member { peer_urls, .. } in &mut members {
-                peer_urls.extend(Vec::from_iter(
-                    peer_urls.iter().filter_map(|it| with_other_scheme(it)),
-                ));
-            }
-        }
-        members
     }
 
     /// Whether it has no other member.
@@ -121,9 +102,7 @@ impl ForcedCopy {
     /// `is_contested` says that the original cluster is already known to continue without this member.
     #[must_use]
     pub fn new(original: Original, advertised: Vec<String>, is_contested: bool) -> Self {
-        // A forced start at the member's own address does not wait for silent members, so neither do later ones.
-        let has_waited = original.has_other_scheme(&advertised);
-        Self { original, advertised, histories: Vec::new(), is_contested, has_waited }
+        Self { original, advertised, histories: Vec::new(), is_contested, has_waited: false }
     }
 
     pub(super) fn add_history(&mut self, history: HistoryId) {
@@ -137,10 +116,8 @@ impl ForcedCopy {
     /// the beginning does not show that it has moved.
     #[must_use]
     pub fn survey(&self, mut advertised: Vec<String>) -> PeerSurvey {
-        let stored = self.original.members_for(&advertised);
         advertised.retain(|it| !self.advertised.contains(it));
-        PeerSurvey::new(self.original.member, stored, advertised)
-            .with_committed(self.original.committed)
+        self.original.survey_of_stored_urls(advertised).with_both_schemes(&self.advertised)
     }
 
     /// Corrects what a forced start would have `found` in this response to `GET /members`. If there is a
@@ -183,15 +160,6 @@ impl ForcedCopy {
                     && !running.members.iter().any(|it| self.original.has_peer(it.id))
             }
         }
-    }
-}
-
-/// The same address with `https` in place of `http`, or the reverse.
-fn with_other_scheme(url: &str) -> Option<String> {
-    match url.split_once("://")? {
-        ("http", address) => Some(format!("https://{address}")),
-        ("https", address) => Some(format!("http://{address}")),
-        _ => None,
     }
 }
 
@@ -270,12 +238,17 @@ mod tests {
     }
 
     #[test]
-    fn the_original_is_also_contacted_with_the_scheme_that_is_now_advertised() {
-        let contacted =
-            |url: &str| copy().survey(vec![url.into()]).uncontacted().expect("there are members");
-        assert_eq!(contacted("https://elsewhere"), ["http://1", "http://3"]);
-        assert_eq!(contacted("https://1"), ["http://1", "http://3", "https://1", "https://3"]);
-        let first = copy().original.survey(vec!["https://1".into()]).uncontacted();
-        assert_eq!(first, Some(contacted("https://1")));
+    fn the_original_is_contacted_with_both_schemes_only_if_the_copy_has_changed_its_url() {
+        let both = ["http://1", "http://3", "https://1", "https://3"];
+        let contacted = |survey: PeerSurvey| survey.uncontacted().expect("there are members");
+        let (secure, original) = (|| vec!["https://1".to_owned()], copy().original);
+        assert_eq!(contacted(original.survey(secure())), both);
+        assert_eq!(contacted(copy().survey(secure())), both);
+        assert_eq!(contacted(copy().survey(vec!["http://elsewhere".into()])), both[..2]);
+
+        let forced_with_tls = ForcedCopy::new(original, secure(), false);
+        assert_eq!(contacted(forced_with_tls.survey(secure())), both[..2]);
+        let renamed = contacted(forced_with_tls.survey(vec!["https://name".into()]));
+        assert_eq!(renamed, ["http://1", "http://3", "https://3"]);
     }
 }

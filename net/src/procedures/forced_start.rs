@@ -30,7 +30,7 @@ const STARTING: &str = "X-Quorra-Starting";
 pub(super) enum Outcome {
     Ignored,
     Forced,
-    /// It takes effect unchecked, because the member runs at an unlisted peer URL.
+    /// It takes effect at an unlisted peer URL.
     ForcedAsCopy,
 }
 
@@ -92,7 +92,7 @@ impl ForcedStart {
         let (began, mut is_logged) = (environment.now(), false);
         loop {
             let survey = self.ask(environment, None).await;
-            if !survey.is_at_listed_url() {
+            if !survey.is_at_listed_address() {
                 if let Some(text) = survey.copy_warning() {
                     environment.log(Level::Warning, &text);
                 }
@@ -109,7 +109,12 @@ impl ForcedStart {
                 || self.former.is_alone()
                 || environment.now() >= began + LEFT_ON_WAIT
             {
-                return Outcome::Forced;
+                for text in survey.unreachable_warnings() {
+                    environment.log(Level::Warning, &text);
+                }
+                // With another URL scheme, the member may merely have the wrong TLS flags.
+                let is_listed = survey.is_at_listed_url();
+                return if is_listed { Outcome::Forced } else { Outcome::ForcedAsCopy };
             }
             if !std::mem::replace(&mut is_logged, true) {
                 let text = format!(
@@ -129,7 +134,7 @@ impl ForcedStart {
         environment: &impl Environment,
     ) -> CopyCheck {
         let survey = self.ask(environment, Some(copy)).await;
-        if !survey.is_at_listed_url() {
+        if !survey.is_at_listed_address() {
             CopyCheck::Elsewhere
         } else if let Some(urls) = survey.urls(&[Found::Successor, Found::Forcing]) {
             CopyCheck::Conflict(format!("that cluster was also forced or restored at {urls}"))

@@ -46,6 +46,8 @@ pub struct PeerSurvey {
     own: MemberId,
     advertised: Vec<String>,
     stored: Vec<Member>,
+    /// `stored`, plus the URLs of [`Self::with_both_schemes`].
+    sought: Vec<Member>,
     /// The highest index that is known to be committed.
     committed: u64,
     /// The peers' lists, except those that are known to be out of date. etcd and versions before 0.3.0 do not
@@ -55,6 +57,8 @@ pub struct PeerSurvey {
     /// quorum.
     also_listed: Vec<Member>,
     found: BTreeMap<String, Found>,
+    /// Why each of these URLs has not responded.
+    errors: BTreeMap<String, String>,
 }
 
 /// The voters of one member list.
@@ -70,8 +74,25 @@ impl PeerSurvey {
     /// `stored` is the member list in the data of `own`, and `advertised` is `--initial-advertise-peer-urls`.
     #[must_use]
     pub fn new(own: MemberId, stored: Vec<Member>, advertised: Vec<String>) -> Self {
-        let (reported, also_listed, found) = Default::default();
-        Self { own, advertised, stored, committed: 0, reported, also_listed, found }
+        let (sought, (reported, also_listed, found, errors)) = (stored.clone(), Default::default());
+        Self { own, advertised, stored, sought, committed: 0, reported, also_listed, found, errors }
+    }
+
+    /// If the stored and advertised URLs mix `http` and `https`, the cluster may have switched peer TLS on or off
+    /// since. Each stored address is then contacted with the other scheme too, unless that URL is in `except`.
+    ///
+    /// A member that responds there counts only in a list that has this URL. Otherwise its peers do not reach it.
+    pub(super) fn with_both_schemes(mut self, except: &[String]) -> Self {
+        let urls = self.stored.iter().flat_map(|it| &it.peer_urls).chain(&self.advertised);
+        let has = |scheme| urls.clone().any(|it| it.starts_with(scheme));
+        if has("http://") && has("https://") {
+            for Member { peer_urls, .. } in &mut self.sought {
+                let others = peer_urls.iter().filter_map(|it| with_other_scheme(it));
+                let others = others.filter(|it| !except.contains(it) && !peer_urls.contains(it));
+                peer_urls.extend(Vec::from_iter(others));
+            }
+        }
+        self
     }
 
     /// The stored list has every change up to this index.
@@ -95,7 +116,7 @@ impl PeerSurvey {
     /// The URLs to contact next, if there are any.
     #[must_use]
     pub fn uncontacted(&self) -> Option<Vec<String>> {
-        let limit = self.stored.iter().map(|it| it.peer_urls.len()).sum::<usize>() + NEW_URLS_MAX;
+        let limit = self.sought.iter().map(|it| it.peer_urls.len()).sum::<usize>() + NEW_URLS_MAX;
         let urls = BTreeSet::from_iter(self.members().flat_map(|it| &it.peer_urls));
         let urls = urls.into_iter().filter(|it| !self.found.contains_key(*it));
         let urls = Vec::from_iter(urls.take(limit.saturating_sub(self.found.len())).cloned());
@@ -104,6 +125,9 @@ impl PeerSurvey {
 
     /// Records the result of `GET /members` at this URL, and what the caller has recognized in it.
     pub fn record(&mut self, url: String, found: Found, result: &Result<HttpAnswer, String>) {
+        if let Err(reason) = result {
+            self.errors.insert(url.clone(), reason.clone());
+        }
         self.found.insert(url, found);
         match (found, Answer::read(result), result) {
             (Found::Intact | Found::Withdrawn, Answer::Member(list), _) => {
@@ -128,11 +152,22 @@ impl PeerSurvey {
     }
 
     /// Whether this process runs at its stored peer URL, or at any URL that its former peers connect to. If not,
-    /// it runs on a copy of the data and may always be forced, because they never reach it.
+    /// they never reach it, and it is forced as a copy.
     #[must_use]
     pub fn is_at_listed_url(&self) -> bool {
+        self.is_listed(&self.stored)
+    }
+
+    /// Like [`Self::is_at_listed_url`], but a stored URL may differ in its scheme. If not, this process may always
+    /// be forced.
+    #[must_use]
+    pub fn is_at_listed_address(&self) -> bool {
+        self.is_listed(&self.sought)
+    }
+
+    fn is_listed(&self, stored: &[Member]) -> bool {
         // Peers connect by their own lists. The stored one stands in only if none is known.
-        let stored = self.stored.iter().filter(|it| it.id == self.own || self.reported.is_empty());
+        let stored = stored.iter().filter(|it| it.id == self.own || self.reported.is_empty());
         stored.chain(self.listed_by_others()).any(|it| self.is_at_url_of(it))
     }
 
@@ -174,9 +209,22 @@ impl PeerSurvey {
         (!urls.is_empty()).then(|| urls.join(", "))
     }
 
-    /// The peer URLs of each other member that has responded at none of them.
+    /// A warning for each member that a forced start removes although it has not responded.
     #[must_use]
-    pub fn unreachable(&self) -> BTreeSet<&[String]> {
+    pub fn unreachable_warnings(&self) -> Vec<String> {
+        Vec::from_iter(self.unreachable().into_iter().map(|urls| {
+            let reason = urls.iter().find_map(|it| self.errors.get(it));
+            format!(
+                "--force-new-cluster removes the member at {}, which cannot be checked ({}). If it is \
+                 running, stop it",
+                urls.join(", "),
+                reason.map_or("there are too many members", String::as_str)
+            )
+        }))
+    }
+
+    /// The peer URLs of each other member that has responded at none of them.
+    pub(super) fn unreachable(&self) -> BTreeSet<&[String]> {
         let here = self.members().filter(|it| self.is_at_url_of(it));
         let here = BTreeSet::from_iter(here.map(|it| it.id));
         let others = self.members().filter(|it| !here.contains(&it.id));
@@ -193,7 +241,7 @@ impl PeerSurvey {
 
     /// The entries of all lists.
     fn members(&self) -> impl Iterator<Item = &Member> {
-        self.stored.iter().chain(self.listed_by_others())
+        self.sought.iter().chain(self.listed_by_others())
     }
 
     fn listed_by_others(&self) -> impl Iterator<Item = &Member> {
@@ -227,6 +275,15 @@ impl PeerSurvey {
                 own: voters.filter(|it| it.id == self.own && self.is_at_url_of(it)).count(),
             }
         })
+    }
+}
+
+/// The same address with `https` in place of `http`, or the reverse.
+fn with_other_scheme(url: &str) -> Option<String> {
+    match url.split_once("://")? {
+        ("http", address) => Some(format!("https://{address}")),
+        ("https", address) => Some(format!("http://{address}")),
+        _ => None,
     }
 }
 
@@ -379,6 +436,35 @@ mod tests {
         assert!(copy.copy_warning().is_some_and(|it| it.ends_with("runs at a, b")));
         assert_eq!(Vec::from_iter(copy.unreachable()), [["c"]]);
         assert!(survey(stored(), 'x', &[('a', Other, None)]).is_at_listed_url());
+    }
+
+    #[test]
+    fn a_peer_with_another_scheme_counts_only_if_it_is_listed_with_that_scheme() {
+        let members = |schemes: [&str; 3]| {
+            Vec::from_iter("abc".chars().zip(schemes).map(|(name, scheme)| Member {
+                peer_urls: vec![format!("{scheme}://{name}")],
+                ..member(name, "")
+            }))
+        };
+        // All three run with https.
+        let survey = |stored, reported| {
+            let mut survey =
+                PeerSurvey::new(MemberId('a'.into()), members(stored), vec!["https://a".into()])
+                    .with_both_schemes(&[]);
+            for url in survey.uncontacted().expect("there are members") {
+                let (found, answer) = match url.as_str() {
+                    "https://a" => (ThisProcess, None),
+                    "https://b" | "https://c" => (Intact, peer(' ', members(reported), Some(9)).2),
+                    _ => (Nothing, None),
+                };
+                survey.record(url, found, &answer.ok_or_else(String::new));
+            }
+            assert!(survey.is_at_listed_address());
+            (survey.is_at_listed_url(), survey.has_running_majority())
+        };
+        assert_eq!(survey(["http"; 3], ["http"; 3]), (false, false));
+        assert_eq!(survey(["http"; 3], ["https"; 3]), (true, true));
+        assert_eq!(survey(["https", "http", "http"], ["https"; 3]), (true, true));
     }
 
     #[test]

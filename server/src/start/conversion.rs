@@ -40,7 +40,7 @@ pub(super) fn convert(
             peers.unless_running(&marker, listeners, |is_copy| {
                 // This also replaces what an interrupted attempt at another peer URL has stored.
                 let mut copies = ForcedCopies::default();
-                if is_copy || !original.is_alone() && original.has_other_scheme(&advertised) {
+                if is_copy {
                     copies.add(ForcedCopy::new(original.clone(), advertised, marker.exists()));
                 }
                 copies.store(&mut directory.record_files())?;

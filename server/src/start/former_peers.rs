@@ -7,7 +7,6 @@
 //! A copy at an unlisted peer URL is never refused. The start procedure repeats the check for it, in case it
 //! has moved.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
@@ -81,8 +80,6 @@ enum Peer {
 /// What the former peers have responded.
 struct Responses {
     survey: PeerSurvey,
-    /// Why each of these URLs has not responded.
-    errors: BTreeMap<String, String>,
     /// The URLs of each [`Peer::Bootstrapped`].
     bootstrapped: Vec<String>,
     /// The URLs of each [`Peer::Detached`].
@@ -96,29 +93,26 @@ impl Responses {
         &mut self,
         url: String,
         peer: Result<Peer, Inconclusive>,
-        result: Result<HttpAnswer, String>,
+        result: &Result<HttpAnswer, String>,
     ) {
-        if let Err(reason) = &result {
-            self.errors.insert(url.clone(), reason.clone());
-        }
         let found = match peer {
             Ok(Peer::Plain(found)) => found,
             Ok(Peer::Bootstrapped) => {
                 self.bootstrapped.push(url.clone());
                 // It may also be a new member that has not received any data yet.
-                return self.record_uncounted(url, Found::Other, &result);
+                return self.record_uncounted(url, Found::Other, result);
             }
             Ok(Peer::Detached(found)) => {
                 self.detached.push(url.clone());
                 found
             }
-            Ok(Peer::Joining) => return self.record_uncounted(url, Found::Intact, &result),
+            Ok(Peer::Joining) => return self.record_uncounted(url, Found::Intact, result),
             Err(reason) => {
                 self.unidentified = Some((url.clone(), reason));
                 Found::Other
             }
         };
-        self.survey.record(url, found, &result);
+        self.survey.record(url, found, result);
     }
 
     /// Records a peer whose list shows whom else to contact, but in which no majority is counted.
@@ -140,7 +134,7 @@ impl Responses {
 
     /// What these responses mean for a copy that was taken over earlier.
     fn for_copy(&self) -> CopyCheck {
-        if !self.survey.is_at_listed_url() {
+        if !self.survey.is_at_listed_address() {
             return CopyCheck::Elsewhere;
         }
         match (self.continuation(), CopyCheck::of_votes(&self.survey), &self.unidentified) {
@@ -154,22 +148,13 @@ impl Responses {
 
     /// Warns of the members that do not prevent the takeover, but may serve clients beside it.
     fn warnings(&self) -> Vec<String> {
-        let unreachable = self.survey.unreachable().into_iter().map(|urls| {
-            let reason = urls.iter().find_map(|it| self.errors.get(it));
-            format!(
-                "--force-new-cluster removes the member at {}, which cannot be checked ({}). If it is \
-                 running, stop it",
-                urls.join(", "),
-                reason.map_or("there are too many members", String::as_str)
-            )
-        });
         let bootstrapped = self.bootstrapped.iter().map(|url| {
             format!(
                 "the member at {url} has none of this cluster's data. If it was bootstrapped again, \
                  it is a separate cluster. Stop it, so that no client uses it"
             )
         });
-        unreachable.chain(bootstrapped).collect()
+        self.survey.unreachable_warnings().into_iter().chain(bootstrapped).collect()
     }
 }
 
@@ -268,7 +253,7 @@ impl<'a> FormerPeers<'a> {
     /// Returns warnings about the other members, if they permit the takeover.
     fn check(responses: &Responses, marker: &Path) -> Result<Vec<String>, Conflict> {
         let survey = &responses.survey;
-        if !survey.is_at_listed_url() {
+        if !survey.is_at_listed_address() {
             return Ok(Vec::from_iter(survey.copy_warning()));
         }
         let contested = |reason| Conflict::Contested { reason, marker: shell_word(marker) };
@@ -293,7 +278,6 @@ impl<'a> FormerPeers<'a> {
     fn contact_all(&self, copy: Option<&ForcedCopy>) -> Responses {
         let mut responses = Responses {
             survey: self.survey.clone(),
-            errors: BTreeMap::new(),
             bootstrapped: Vec::new(),
             detached: Vec::new(),
             unidentified: None,
@@ -308,7 +292,7 @@ impl<'a> FormerPeers<'a> {
                 };
                 match corrected {
                     Some(found) => responses.survey.record_without_list(url, found),
-                    None => responses.record(url, peer, result),
+                    None => responses.record(url, peer, &result),
                 }
             }
         }

@@ -125,9 +125,7 @@ pub(super) async fn ask_former_peers<D: Directory, P: Process<D>>(
     let (peers, probes) =
         (process.peers(), Probes { reason, serves_peers: true, members: Some(forced.answer()) });
     let outcome = process.wait(Some(probes), forced.decide(&peers)).await?;
-    let is_copy = outcome == Outcome::ForcedAsCopy
-        || outcome == Outcome::Forced && original.has_other_scheme(&flags.peer_urls);
-    Ok((outcome != Outcome::Ignored, is_copy.then_some(original)))
+    Ok((outcome != Outcome::Ignored, (outcome == Outcome::ForcedAsCopy).then_some(original)))
 }
 
 /// A member that has added itself as a learner asks for its own promotion once it runs.

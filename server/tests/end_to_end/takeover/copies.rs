@@ -1,10 +1,12 @@
 //! A directory that was forced as a copy, and then starts at a peer URL of its original cluster.
 
+use std::net::TcpStream;
+
 use super::{
     add, assert_refused, copy, etcd_cluster, force, id_of, killed_etcd_cluster, member_command,
     replace_data, value, wait_for_list,
 };
-use crate::cluster::{Cluster, Member, free_urls};
+use crate::cluster::{Cluster, Member, free_urls, wait_for};
 use crate::data_directory::{ETCD, has_etcd, put};
 
 /// Forces the data of the stopped `member` at unlisted URLs, writes to it, and moves it back.
@@ -132,35 +134,69 @@ fn a_converted_copy_restarts_beside_its_new_member_at_a_former_url() {
     assert_eq!(value(&moved).as_deref(), Some("forced again"));
 }
 
+/// The flags that turn peer TLS on, on the same port.
+fn with_tls(member: &Member) -> Vec<String> {
+    let secure = member.peer.to_string().replace("http:", "https:");
+    vec![
+        "--peer-auto-tls".to_owned(),
+        format!("--listen-peer-urls={secure}"),
+        format!("--initial-advertise-peer-urls={secure}"),
+    ]
+}
+
+fn start_original(member: &mut Member, is_etcd: bool) {
+    if is_etcd { member.start_as(ETCD) } else { member.start() }
+}
+
+/// Three stopped members without TLS. The first has been forced with peer TLS since.
+fn forced_with_tls(test: &str, is_etcd: bool) -> Cluster {
+    let mut cluster = Cluster::new(test, 3);
+    cluster.members.iter_mut().for_each(|member| start_original(member, is_etcd));
+    cluster.members.iter().for_each(|member| put(member, "old"));
+    cluster.members.iter_mut().for_each(Member::kill);
+    let first = &mut cluster.members[0];
+    first.start_with(&[with_tls(first), vec!["--force-new-cluster".to_owned()]].concat());
+    put(first, "forced");
+    first.kill();
+    for peer in &cluster.members[1..] {
+        cluster.members[0].wait_for_line(&[&peer.peer.to_string(), "cannot be checked"]);
+    }
+    cluster
+}
+
 #[test]
 fn a_member_that_was_forced_with_the_wrong_tls_flags_is_checked_at_its_next_start() {
     if !has_etcd() {
         return;
     }
-    for is_takeover in [true, false] {
-        let mut cluster = Cluster::new("takeover-other-scheme", 3);
-        for member in &mut cluster.members {
-            if is_takeover { member.start_as(ETCD) } else { member.start() }
-        }
-        cluster.members.iter().for_each(|member| put(member, "old"));
-        cluster.members.iter_mut().for_each(Member::kill);
+    for is_etcd in [true, false] {
+        let mut cluster = forced_with_tls("takeover-wrong-scheme", is_etcd);
         let (first, others) = cluster.members.split_first_mut().expect("there are three");
-        let secure = first.peer.to_string().replace("http:", "https:");
-        first.start_with(&[
-            "--force-new-cluster".to_owned(),
-            "--peer-auto-tls".to_owned(),
-            format!("--listen-peer-urls={secure}"),
-            format!("--initial-advertise-peer-urls={secure}"),
-        ]);
-        put(first, "forced");
-        first.kill();
-
-        for member in &mut *others {
-            if is_takeover { member.start_as(ETCD) } else { member.start() }
-        }
+        others.iter_mut().for_each(|member| start_original(member, is_etcd));
         others.iter().for_each(|member| put(member, "by the quorum"));
         first.start();
         assert_copy_is_refused(first, "most of the other voters still run");
         put(&others[0], "later");
+    }
+}
+
+#[test]
+fn a_recovery_that_has_turned_peer_tls_on_restarts_beside_the_lost_hosts() {
+    if !has_etcd() {
+        return;
+    }
+    for is_etcd in [true, false] {
+        let mut cluster = forced_with_tls("takeover-new-scheme", is_etcd);
+        let (first, others) = cluster.members.split_first_mut().expect("there are three");
+        others.iter_mut().for_each(|member| start_original(member, is_etcd));
+        others.iter().for_each(|member| put(member, "by the lost hosts"));
+        for member in &mut *others {
+            member.kill();
+            member.add_flags(&with_tls(member));
+            start_original(member, is_etcd);
+            wait_for("the lost host to listen", || TcpStream::connect(&member.peer.address).ok());
+        }
+        first.start_with(&with_tls(first));
+        assert_eq!(value(first).as_deref(), Some("forced"));
     }
 }
