@@ -98,8 +98,10 @@ pub struct Links {
 #[derive(Debug)]
 struct Peer {
     urls: Vec<String>,
-    /// Further URLs from the peer's hello, used while this member catches up for the first time.
+    /// Further URLs from the peer's hello, used while this member catches up.
     claimed_urls: Vec<String>,
+    /// The peer's applied index in that hello. From this index on, the local member list is as new as the peer's.
+    claimed_until: u64,
     /// The peer is not in the local member list yet.
     newcomer: bool,
     outgoing: BTreeMap<Lane, Outgoing>,

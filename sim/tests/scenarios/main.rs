@@ -9,6 +9,7 @@ mod force_flag;
 mod forced_copies;
 mod histories;
 mod membership;
+mod moves;
 mod neighbors;
 mod only_copy;
 #[cfg(feature = "plants")]

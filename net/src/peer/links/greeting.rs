@@ -175,7 +175,7 @@ impl Links {
         if heard.is_some_and(|heard| heard != hello.incarnation) {
             self.disconnect(now, id, "the peer has restarted");
         }
-        self.take_in(now, &hello);
+        self.take_in(now, &hello, self.standing_of(connection));
         let acknowledged = mark(id);
         let welcome = Welcome {
             incarnation: self.incarnation,

@@ -40,13 +40,14 @@ impl Links {
         }
         let has_changed = standing.stage != self.standing.stage;
         self.standing = standing;
-        if !has_changed {
-            return;
-        }
         if standing.is_final() {
-            self.peers.values_mut().for_each(|peer| peer.claimed_urls.clear());
+            let caught_up =
+                self.peers.values_mut().filter(|it| it.claimed_until <= standing.applied);
+            caught_up.for_each(|peer| peer.claimed_urls.clear());
         }
-        self.disconnect_foreign(now);
+        if has_changed {
+            self.disconnect_foreign(now);
+        }
     }
 
     /// Sets the foundation of the log that this member received before it restarted.
@@ -117,7 +118,7 @@ impl Links {
         }
     }
 
-    fn standing_of(&self, connection: ConnectionId) -> Option<Standing> {
+    pub(super) fn standing_of(&self, connection: ConnectionId) -> Option<Standing> {
         self.connections.get(&connection)?.standing
     }
 
