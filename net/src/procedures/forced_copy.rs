@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn the_original_is_contacted_with_both_schemes_only_if_the_copy_has_changed_its_url() {
+    fn the_original_is_contacted_with_both_schemes_except_where_the_copy_was_forced() {
         let both = ["http://1", "http://3", "https://1", "https://3"];
         let contacted = |survey: PeerSurvey| survey.uncontacted().expect("there are members");
         let (secure, original) = (|| vec!["https://1".to_owned()], copy().original);
@@ -247,8 +247,9 @@ mod tests {
         assert_eq!(contacted(copy().survey(vec!["http://elsewhere".into()])), both[..2]);
 
         let forced_with_tls = ForcedCopy::new(original, secure(), false);
-        assert_eq!(contacted(forced_with_tls.survey(secure())), both[..2]);
-        let renamed = contacted(forced_with_tls.survey(vec!["https://name".into()]));
-        assert_eq!(renamed, ["http://1", "http://3", "https://3"]);
+        for advertised in ["https://1", "https://name", "http://1"] {
+            let urls = contacted(forced_with_tls.survey(vec![advertised.into()]));
+            assert_eq!(urls, ["http://1", "http://3", "https://3"]);
+        }
     }
 }

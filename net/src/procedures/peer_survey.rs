@@ -57,7 +57,7 @@ pub struct PeerSurvey {
     /// quorum.
     also_listed: Vec<Member>,
     found: BTreeMap<String, Found>,
-    /// Why each of these URLs has not responded.
+    /// Why each of these URLs has given no response that can be used.
     errors: BTreeMap<String, String>,
 }
 
@@ -78,17 +78,19 @@ impl PeerSurvey {
         Self { own, advertised, stored, sought, committed: 0, reported, also_listed, found, errors }
     }
 
-    /// If the stored and advertised URLs mix `http` and `https`, the cluster may have switched peer TLS on or off
-    /// since. Each stored address is then contacted with the other scheme too, unless that URL is in `except`.
+    /// If the known URLs mix `http` and `https`, the cluster may have switched peer TLS on or off since. Each
+    /// stored address is then contacted with the other scheme too. A member that responds there counts only in a
+    /// list that has this URL, because otherwise its peers do not reach it.
     ///
-    /// A member that responds there counts only in a list that has this URL. Otherwise its peers do not reach it.
-    pub(super) fn with_both_schemes(mut self, except: &[String]) -> Self {
-        let urls = self.stored.iter().flat_map(|it| &it.peer_urls).chain(&self.advertised);
+    /// `forced_at` has the URLs at which a copy was forced. They are contacted only if a list has them.
+    pub(super) fn with_both_schemes(mut self, forced_at: &[String]) -> Self {
+        let urls = self.stored.iter().flat_map(|it| &it.peer_urls);
+        let urls = urls.chain(&self.advertised).chain(forced_at);
         let has = |scheme| urls.clone().any(|it| it.starts_with(scheme));
         if has("http://") && has("https://") {
             for Member { peer_urls, .. } in &mut self.sought {
                 let others = peer_urls.iter().filter_map(|it| with_other_scheme(it));
-                let others = others.filter(|it| !except.contains(it) && !peer_urls.contains(it));
+                let others = others.filter(|it| !forced_at.contains(it) && !peer_urls.contains(it));
                 peer_urls.extend(Vec::from_iter(others));
             }
         }
@@ -125,11 +127,12 @@ impl PeerSurvey {
 
     /// Records the result of `GET /members` at this URL, and what the caller has recognized in it.
     pub fn record(&mut self, url: String, found: Found, result: &Result<HttpAnswer, String>) {
-        if let Err(reason) = result {
-            self.errors.insert(url.clone(), reason.clone());
-        }
-        self.found.insert(url, found);
+        self.found.insert(url.clone(), found);
         match (found, Answer::read(result), result) {
+            // A proxy may respond for a member, and a TLS port rejects plain HTTP with a response too.
+            (Found::Nothing | Found::Other, Answer::Unknown(reason), _) => {
+                self.errors.insert(url, reason);
+            }
             (Found::Intact | Found::Withdrawn, Answer::Member(list), _) => {
                 self.committed = self.committed.max(list.applied.unwrap_or(0));
                 self.reported.push(list);
@@ -213,12 +216,15 @@ impl PeerSurvey {
     #[must_use]
     pub fn unreachable_warnings(&self) -> Vec<String> {
         Vec::from_iter(self.unreachable().into_iter().map(|urls| {
-            let reason = urls.iter().find_map(|it| self.errors.get(it));
+            let errors = BTreeSet::from_iter(urls.iter().filter_map(|it| self.errors.get(it)));
+            let reason = match Vec::from_iter(errors.into_iter().map(String::as_str))[..] {
+                [] => "there are too many members".to_owned(),
+                ref errors => errors.join("; "),
+            };
             format!(
-                "--force-new-cluster removes the member at {}, which cannot be checked ({}). If it is \
-                 running, stop it",
-                urls.join(", "),
-                reason.map_or("there are too many members", String::as_str)
+                "--force-new-cluster removes the member at {}, which cannot be checked ({reason}). If it \
+                 is running, stop it",
+                urls.join(", ")
             )
         }))
     }
@@ -228,7 +234,11 @@ impl PeerSurvey {
         let here = self.members().filter(|it| self.is_at_url_of(it));
         let here = BTreeSet::from_iter(here.map(|it| it.id));
         let others = self.members().filter(|it| !here.contains(&it.id));
-        let silent = others.filter(|it| self.found_at(it) == Found::Nothing);
+        let is_silent = |url| {
+            self.errors.contains_key(url)
+                || self.found.get(url).is_none_or(|it| *it == Found::Nothing)
+        };
+        let silent = others.filter(|it| it.peer_urls.iter().all(is_silent));
         let silent = BTreeSet::from_iter(silent.map(|it| it.peer_urls.as_slice()));
         // One list may have more URLs of a member than another.
         let is_part = |urls: &[String]| {
@@ -465,6 +475,18 @@ mod tests {
         assert_eq!(survey(["http"; 3], ["http"; 3]), (false, false));
         assert_eq!(survey(["http"; 3], ["https"; 3]), (true, true));
         assert_eq!(survey(["https", "http", "http"], ["https"; 3]), (true, true));
+    }
+
+    #[test]
+    fn a_member_that_only_rejects_the_request_is_reported_with_each_reason() {
+        let stored = vec![member('a', "a"), member('b', "bs")];
+        let mut survey = PeerSurvey::new(MemberId('a'.into()), stored, vec!["a".into()]);
+        let rejection = HttpAnswer { status: 400, headers: Vec::new(), body: "use TLS".into() };
+        survey.record("a".into(), ThisProcess, &Err(String::new()));
+        survey.record("b".into(), Other, &Ok(rejection));
+        survey.record("s".into(), Nothing, &Err("unknown CA".into()));
+        let [warning] = &survey.unreachable_warnings()[..] else { panic!("there is one peer") };
+        assert!(warning.contains("(no member list, HTTP status 400; unknown CA)"), "{warning}");
     }
 
     #[test]
