@@ -25,6 +25,7 @@ mod channel;
 mod exits;
 mod greeting;
 mod histories;
+mod moves;
 mod newcomer;
 mod order;
 mod versions;
@@ -98,9 +99,9 @@ pub struct Links {
 #[derive(Debug)]
 struct Peer {
     urls: Vec<String>,
-    /// Further URLs from the peer's hello, used while this member catches up.
+    /// The URLs that are dialed in place of `urls` while this member catches up: see `moves`.
     claimed_urls: Vec<String>,
-    /// The peer's applied index in that hello. From this index on, the local member list is as new as the peer's.
+    /// The peer's applied index when it sent those URLs. From this index on, the local member list is as new as the peer's.
     claimed_until: u64,
     /// The peer is not in the local member list yet.
     newcomer: bool,
@@ -644,17 +645,18 @@ impl Links {
     fn open(&mut self, now: Instant, id: MemberId, lane: Lane) {
         let connection = ConnectionId(self.opened * 2 + 1);
         let Some(peer) = self.peers.get_mut(&id) else { return };
+        let attempt = usize::try_from(peer.outgoing[&lane].failures).unwrap_or(0);
+        let urls = peer.urls_to_dial();
+        let url = attempt.checked_rem(urls.len()).map(|i| urls[i].clone());
         let Some(outgoing) = peer.outgoing.get_mut(&lane) else { return };
-        let attempt = usize::try_from(outgoing.failures).unwrap_or(0);
-        let mut urls = peer.urls.iter().chain(&peer.claimed_urls);
-        let Some(url) = attempt.checked_rem(urls.clone().count()).and_then(|i| urls.nth(i)) else {
+        let Some(url) = url else {
             outgoing.state = Attempt::Waiting(now + RETRY_MAX);
             return;
         };
-        let dialed = Some(Address::new(id, url));
+        let dialed = Some(Address::new(id, &url));
         self.opened += 1;
         outgoing.state = Attempt::Opening(connection, now + OPEN_TIMEOUT);
-        self.orders.push_back(Order::Connect(connection, url.clone()));
+        self.orders.push_back(Order::Connect(connection, url));
         let opened = Connection { dialed, ..Connection::new(Role::Outgoing(id, lane), now) };
         self.connections.insert(connection, opened);
     }

@@ -1,9 +1,12 @@
 //! Members move to other peer URLs while one member is down.
 
+use std::time::Duration;
+
+use quorra_net::proto::MemberUpdateRequest;
 use quorra_sim::scenario::Scenario;
 
 use crate::force_flag::without_third;
-use crate::histories::set_peer_urls;
+use crate::histories::{listed_id, peer_url, set_peer_urls};
 use crate::seconds;
 
 /// Updates the peer URL of the running member `from`, and restarts it on the machine `to`.
@@ -13,6 +16,12 @@ fn move_member(s: &mut Scenario, from: usize, to: usize) {
     s.copy_to(from, to);
     s.restart(to);
     s.put(to, "key", "moved");
+}
+
+fn restart_and_wait(s: &mut Scenario, at: usize) {
+    s.restart(at);
+    s.until("it runs", |s| s.replica(at).is_some());
+    s.wait(Duration::from_millis(200));
 }
 
 /// While m2 is down, m0 and m1 move to m3 and m4.
@@ -60,4 +69,51 @@ fn a_leftover_at_a_former_url_does_not_take_the_place_of_the_moved_member() {
     }
     s.restart(3);
     s.put(3, "key", "later");
+}
+
+#[test]
+fn a_member_that_has_missed_a_move_forms_no_quorum_with_the_former_host() {
+    let mut s = without_third();
+    move_member(&mut s, 0, 3);
+    s.kill(1);
+    s.pause(3);
+    [0, 0, 2].into_iter().for_each(|at| restart_and_wait(&mut s, at));
+    s.wait(seconds(10));
+    assert!(s.try_put(2, "key", "with the leftover").is_err());
+    s.resume(3);
+    s.expect(2, "key", "moved");
+}
+
+#[test]
+fn the_newest_of_two_missed_moves_counts() {
+    let mut s = without_third();
+    move_member(&mut s, 0, 3);
+    let leftover = s.copy_directory(3);
+    move_member(&mut s, 3, 4);
+    s.put(4, "key", "moved twice");
+    s.revert(leftover);
+    s.kill(1);
+
+    // m2 hears the leftover first, but too briefly for an election.
+    s.pause(4);
+    [2, 3, 3].into_iter().for_each(|at| restart_and_wait(&mut s, at));
+    s.pause(3);
+    s.resume(4);
+    s.expect(2, "key", "moved twice");
+    s.resume(3);
+    s.wait(seconds(10));
+    s.put(4, "key", "later");
+}
+
+#[test]
+fn a_member_catches_up_after_a_wrong_url_of_the_leader_is_corrected() {
+    let mut s = without_third();
+    let leader = s.leader();
+    let id = listed_id(&s, leader, leader);
+    set_peer_urls(&mut s, leader, leader, &[3]);
+    s.restart(2);
+    s.wait(seconds(10));
+    let update = MemberUpdateRequest { id, peer_urls: vec![peer_url(leader)] };
+    s.call::<()>(leader, "etcdserverpb.Cluster/MemberUpdate", &update).expect("it is updated");
+    s.expect(2, "key", "new");
 }

@@ -120,8 +120,8 @@ impl Links {
         hello: &Hello,
         is_proven: bool,
     ) -> Result<(), Rejection> {
-        let seen = self.peers.get(&hello.from).and_then(|peer| peer.seen);
-        let copies = self.peers.get(&hello.from).and_then(|peer| peer.copies);
+        let peer = self.peers.get(&hello.from).filter(|_| !self.has_moved(connection, hello));
+        let (seen, copies) = peer.map_or((None, None), |peer| (peer.seen, peer.copies));
         let original =
             seen.filter(|it| *it < hello.incarnation && Some(hello.incarnation) <= copies);
         let checked = match hello.check(self.me, &self.membership, seen) {
@@ -175,7 +175,7 @@ impl Links {
         if heard.is_some_and(|heard| heard != hello.incarnation) {
             self.disconnect(now, id, "the peer has restarted");
         }
-        self.take_in(now, &hello, self.standing_of(connection));
+        self.take_in(now, connection, &hello);
         let acknowledged = mark(id);
         let welcome = Welcome {
             incarnation: self.incarnation,

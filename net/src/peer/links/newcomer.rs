@@ -1,4 +1,4 @@
-//! Peers that are not in the local member list yet, or are listed with outdated URLs.
+//! Peers that are not in the local member list yet.
 //!
 //! A member that joins, or was down during membership changes, may not know the leader: only the leader can
 //! send it the entries that add the leader. So a caller that `belonging` accepts, and that is not known to be
@@ -11,7 +11,6 @@
 
 use std::collections::BTreeMap;
 
-use quorra_core::history::Standing;
 use quorra_core::identity::Incarnation;
 use quorra_core::raft::Position;
 use quorra_core::time::Instant;
@@ -19,7 +18,7 @@ use quorra_core::time::Instant;
 use super::attempt::{Attempt, Outgoing};
 use super::order::Order;
 use super::{Links, Peer};
-use crate::machine::Level;
+use crate::machine::{ConnectionId, Level};
 use crate::peer::handshake::{Hello, Lane, Rejection};
 
 /// The limit on peers that are not in the member list.
@@ -71,19 +70,9 @@ impl Links {
     }
 
     /// Records the URLs of an accepted caller, and registers it as a newcomer if it is not listed.
-    pub(super) fn take_in(&mut self, now: Instant, hello: &Hello, standing: Option<Standing>) {
+    pub(super) fn take_in(&mut self, now: Instant, connection: ConnectionId, hello: &Hello) {
         if self.membership.members.contains_key(&hello.from) {
-            // The caller may have moved while this member was down, or before it first started. Only a caller
-            // that has applied more entries has the newer member list. One that is behind may be a leftover at
-            // a former address, and must not take the place of the real member.
-            let applied = standing.filter(|_| self.keys.are_known()).map_or(0, |it| it.applied);
-            let is_ahead = applied > self.standing.applied;
-            let is_late = !self.has_history() && (self.has_confirmed() || self.keys.are_known());
-            if let Some(peer) = self.peers.get_mut(&hello.from).filter(|_| is_ahead || is_late) {
-                let others = hello.urls.iter().filter(|url| !peer.urls.contains(url));
-                (peer.claimed_urls, peer.claimed_until) = (others.cloned().collect(), applied);
-            }
-            return;
+            return self.update_urls(now, connection, hello);
         }
         if !self.peers.contains_key(&hello.from) {
             let text = format!(
