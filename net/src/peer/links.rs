@@ -99,10 +99,12 @@ pub struct Links {
 #[derive(Debug)]
 struct Peer {
     urls: Vec<String>,
-    /// The URLs that are dialed in place of `urls` while this member catches up: see `moves`.
+    /// The URLs that are newer than `urls`, while this member catches up: see `moves`.
     claimed_urls: Vec<String>,
     /// The peer's applied index when it sent those URLs. From this index on, the local member list is as new as the peer's.
     claimed_until: u64,
+    /// What `urls` was at that time.
+    fallback_urls: Vec<String>,
     /// The peer is not in the local member list yet.
     newcomer: bool,
     outgoing: BTreeMap<Lane, Outgoing>,
@@ -115,6 +117,8 @@ struct Peer {
     heard: Option<Incarnation>,
     /// The newest incarnation that has sent an authenticated response from the peer's URL.
     seen: Option<Incarnation>,
+    /// The URL of that response.
+    seen_at: Option<Address>,
     /// The newest incarnation that has dialed this member and authenticated.
     newest: Option<Incarnation>,
     /// The peer's incarnations after `seen`, up to this one, are refused.
@@ -645,8 +649,8 @@ impl Links {
     fn open(&mut self, now: Instant, id: MemberId, lane: Lane) {
         let connection = ConnectionId(self.opened * 2 + 1);
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        let attempt = usize::try_from(peer.outgoing[&lane].failures).unwrap_or(0);
-        let urls = peer.urls_to_dial();
+        let failures = peer.outgoing[&lane].failures;
+        let (attempt, urls) = (usize::try_from(failures).unwrap_or(0), peer.urls_to_dial(failures));
         let url = attempt.checked_rem(urls.len()).map(|i| urls[i].clone());
         let Some(outgoing) = peer.outgoing.get_mut(&lane) else { return };
         let Some(url) = url else {

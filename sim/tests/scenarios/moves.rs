@@ -24,6 +24,16 @@ fn restart_and_wait(s: &mut Scenario, at: usize) {
     s.wait(Duration::from_millis(200));
 }
 
+/// The paused member continues, and must not be taken for a duplicate.
+#[track_caller]
+fn resume_real_member(s: &mut Scenario, at: usize) {
+    s.resume(at);
+    for _ in 0..1_000 {
+        s.wait(Duration::from_millis(10));
+        assert!(s.replica(at).is_some(), "m{at} has exited");
+    }
+}
+
 /// While m2 is down, m0 and m1 move to m3 and m4.
 fn with_moved_peers() -> Scenario {
     let mut s = without_third();
@@ -72,15 +82,14 @@ fn a_leftover_at_a_former_url_does_not_take_the_place_of_the_moved_member() {
 }
 
 #[test]
-fn a_member_that_has_missed_a_move_forms_no_quorum_with_the_former_host() {
+fn a_member_that_has_missed_a_move_prefers_the_real_member_to_its_former_host() {
     let mut s = without_third();
     move_member(&mut s, 0, 3);
     s.kill(1);
     s.pause(3);
     [0, 0, 2].into_iter().for_each(|at| restart_and_wait(&mut s, at));
-    s.wait(seconds(10));
-    assert!(s.try_put(2, "key", "with the leftover").is_err());
-    s.resume(3);
+    s.wait(seconds(4));
+    resume_real_member(&mut s, 3);
     s.expect(2, "key", "moved");
 }
 
@@ -98,7 +107,7 @@ fn the_newest_of_two_missed_moves_counts() {
     s.pause(4);
     [2, 3, 3].into_iter().for_each(|at| restart_and_wait(&mut s, at));
     s.pause(3);
-    s.resume(4);
+    resume_real_member(&mut s, 4);
     s.expect(2, "key", "moved twice");
     s.resume(3);
     s.wait(seconds(10));
@@ -106,14 +115,29 @@ fn the_newest_of_two_missed_moves_counts() {
 }
 
 #[test]
-fn a_member_catches_up_after_a_wrong_url_of_the_leader_is_corrected() {
+fn a_member_that_has_reached_a_former_host_accepts_the_real_one_after_catching_up() {
     let mut s = without_third();
-    let leader = s.leader();
-    let id = listed_id(&s, leader, leader);
-    set_peer_urls(&mut s, leader, leader, &[3]);
+    let leftover = s.copy_directory(0);
+    move_member(&mut s, 0, 3);
+    s.revert(leftover);
+    s.pause(3);
+    [0, 2].into_iter().for_each(|at| restart_and_wait(&mut s, at));
+    s.kill(0);
+    s.expect(2, "key", "moved");
+    resume_real_member(&mut s, 3);
+    s.kill(1);
+    s.put(3, "key", "later");
+}
+
+#[test]
+fn a_member_that_has_missed_a_mistyped_update_helps_to_correct_it() {
+    let mut s = without_third();
+    let id = listed_id(&s, 0, 0);
+    set_peer_urls(&mut s, 0, 0, &[3]);
+    s.kill(1);
     s.restart(2);
-    s.wait(seconds(10));
-    let update = MemberUpdateRequest { id, peer_urls: vec![peer_url(leader)] };
-    s.call::<()>(leader, "etcdserverpb.Cluster/MemberUpdate", &update).expect("it is updated");
     s.expect(2, "key", "new");
+    let update = MemberUpdateRequest { id, peer_urls: vec![peer_url(0)] };
+    s.call::<()>(2, "etcdserverpb.Cluster/MemberUpdate", &update).expect("it is updated");
+    s.put(0, "key", "later");
 }

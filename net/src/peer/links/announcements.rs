@@ -303,7 +303,7 @@ impl Links {
     pub(super) fn keep_url(&mut self, id: MemberId, lane: Lane) {
         if lane == Lane::Control
             && let Some(peer) = self.peers.get_mut(&id).filter(|it| it.incoming.is_empty())
-            && let others = peer.urls_to_dial().len().saturating_sub(1)
+            && let others = peer.urls_to_dial(peer.outgoing[&lane].failures).len().saturating_sub(1)
             && let Some(outgoing) = peer.outgoing.get_mut(&lane)
         {
             // The count of failures selects the URL.
@@ -405,8 +405,7 @@ impl Links {
     }
 
     fn is_at_listed_address(&self, id: MemberId) -> bool {
-        let peer = self.peers.get(&id).filter(|peer| !peer.newcomer);
-        peer.is_some_and(|peer| peer.claimed_urls.iter().all(|it| peer.urls.contains(it)))
+        self.peers.get(&id).is_some_and(|peer| !peer.newcomer && peer.dials_only_listed_urls())
     }
 
     /// Classifies a response on an outgoing connection. `Route::Address` suggests that the responder has

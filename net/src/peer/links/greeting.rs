@@ -120,8 +120,7 @@ impl Links {
         hello: &Hello,
         is_proven: bool,
     ) -> Result<(), Rejection> {
-        let peer = self.peers.get(&hello.from).filter(|_| !self.has_moved(connection, hello));
-        let (seen, copies) = peer.map_or((None, None), |peer| (peer.seen, peer.copies));
+        let (seen, copies) = self.known_incarnations(connection, hello);
         let original =
             seen.filter(|it| *it < hello.incarnation && Some(hello.incarnation) <= copies);
         let checked = match hello.check(self.me, &self.membership, seen) {
@@ -251,17 +250,14 @@ impl Links {
         };
         found.open = true;
         found.proven = welcome.has_proof();
-        let newest_caller = found.newest_caller;
+        let (dialed, newest_caller) = (found.dialed, found.newest_caller);
         // If the cluster was restored but this peer was left out, the position in its welcome refers to the
         // old history's log.
         let may_be_missed = self.may_be_missed(id);
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.foreign = None;
         if is_proven {
-            peer.seen = peer.seen.max(Some(welcome.value.incarnation));
-            // An incarnation that dialed before the hello was sent, and is newer than the responder, runs on
-            // a copy of the peer's data. One that dialed later may be an ordinary restart.
-            peer.copies = peer.copies.max(newest_caller);
+            peer.note_response(dialed, welcome.value.incarnation, newest_caller);
         }
         if !may_be_missed && (is_proven || (!self.keys.are_known() && !peer.newcomer)) {
             peer.acknowledged = peer.acknowledged.max(welcome.value.mark());

@@ -41,9 +41,7 @@ impl Links {
         let has_changed = standing.stage != self.standing.stage;
         self.standing = standing;
         if standing.is_final() {
-            let caught_up =
-                self.peers.values_mut().filter(|it| it.claimed_until <= standing.applied);
-            caught_up.for_each(|peer| peer.claimed_urls.clear());
+            self.peers.values_mut().for_each(|peer| peer.forget_claim(standing.applied));
         }
         if has_changed {
             self.disconnect_foreign(now);

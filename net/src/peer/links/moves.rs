@@ -4,18 +4,74 @@
 //! could never catch up. But each *hello*, the first message of a dialing member, has that member's URLs and
 //! its applied index. The URLs with the highest index count, whether they are from a hello or the local list.
 //!
-//! The peer's former host may start again with old data. It must not take the place of the real member, so
-//! outdated URLs are not dialed.
+//! The peer's former host may start again with old data, and must not take the place of the real member. So an
+//! outdated URL is only a fallback, for a peer that has not moved yet. A response from there does not show which
+//! *incarnation* (start) of the peer is the real one.
 
+use quorra_core::identity::Incarnation;
 use quorra_core::time::Instant;
 
+use super::attempt::{Attempt, Outgoing};
 use super::{Links, Peer};
+use crate::arbitration::Address;
 use crate::machine::ConnectionId;
 use crate::peer::handshake::Hello;
 
+/// After this many failures in a row, the outdated URLs are dialed too.
+const FAILURES_BEFORE_FALLBACK: u32 = 3;
+
 impl Peer {
-    pub(super) fn urls_to_dial(&self) -> &[String] {
+    fn newest_urls(&self) -> &[String] {
         if self.claimed_urls.is_empty() { &self.urls } else { &self.claimed_urls }
+    }
+
+    fn is_newest(&self, at: Option<Address>) -> bool {
+        at.is_some_and(|at| self.newest_urls().iter().any(|url| Address::new(at.0, url) == at))
+    }
+
+    /// The URLs that are tried in turn after this many `failures` in a row.
+    pub(super) fn urls_to_dial(&self, failures: u32) -> Vec<&String> {
+        let newest = self.newest_urls();
+        let is_fallback =
+            |url: &&String| failures >= FAILURES_BEFORE_FALLBACK && !newest.contains(url);
+        newest.iter().chain(self.fallback_urls.iter().filter(is_fallback)).collect()
+    }
+
+    /// Whether every URL that may be dialed is in the local member list.
+    pub(super) fn dials_only_listed_urls(&self) -> bool {
+        self.claimed_urls.iter().chain(&self.fallback_urls).all(|it| self.urls.contains(it))
+    }
+
+    /// Returns to the local member list, if that is up to date at this applied index.
+    pub(super) fn forget_claim(&mut self, applied: u64) {
+        if applied < self.claimed_until {
+            return;
+        }
+        self.claimed_urls.clear();
+        // If one connection has used the fallback, the others still need it.
+        let is_open = |it: &Outgoing| matches!(it.state, Attempt::Open(_));
+        if self.outgoing.values().all(is_open) || !self.outgoing.values().any(is_open) {
+            self.fallback_urls.clear();
+        }
+    }
+
+    /// Records an authenticated response from `at`. `newest_caller` had dialed before the hello was sent.
+    pub(super) fn note_response(
+        &mut self,
+        at: Option<Address>,
+        responder: Incarnation,
+        newest_caller: Option<Incarnation>,
+    ) {
+        if !self.is_newest(at) {
+            return;
+        }
+        if !self.is_newest(self.seen_at) {
+            (self.seen, self.copies) = (None, None);
+        }
+        (self.seen, self.seen_at) = (self.seen.max(Some(responder)), at);
+        // An incarnation that dialed before the hello was sent, and is newer than the responder, runs on a copy
+        // of the peer's data. One that dialed later may be an ordinary restart.
+        self.copies = self.copies.max(newest_caller);
     }
 }
 
@@ -29,12 +85,21 @@ impl Links {
         (is_newer && self.keys.are_known() && !hello.urls.is_empty()).then_some(applied)
     }
 
-    /// Whether this hello shows that its sender has left a URL that is being dialed. What has responded there may
-    /// then have been its former host.
-    pub(super) fn has_moved(&self, connection: ConnectionId, hello: &Hello) -> bool {
-        let has_left = |peer: &Peer| peer.urls_to_dial().iter().any(|it| !hello.urls.contains(it));
+    /// Whether this hello makes one of its sender's URLs outdated.
+    fn has_moved(&self, connection: ConnectionId, hello: &Hello) -> bool {
+        let has_left = |peer: &Peer| peer.newest_urls().iter().any(|it| !hello.urls.contains(it));
         self.newer_index(connection, hello).is_some()
             && self.peers.get(&hello.from).is_some_and(has_left)
+    }
+
+    /// `Peer::seen` and `Peer::copies` of this hello's sender, unless they were learned at an outdated URL.
+    pub(super) fn known_incarnations(
+        &self,
+        connection: ConnectionId,
+        hello: &Hello,
+    ) -> (Option<Incarnation>, Option<Incarnation>) {
+        let is_valid = |it: &&Peer| it.is_newest(it.seen_at) && !self.has_moved(connection, hello);
+        self.peers.get(&hello.from).filter(is_valid).map_or((None, None), |it| (it.seen, it.copies))
     }
 
     /// Takes the URLs in the accepted hello of a listed peer, if they may be newer.
@@ -45,6 +110,7 @@ impl Links {
         let Some(peer) = self.peers.get_mut(&hello.from) else { return };
         if let Some(index) = index {
             (peer.claimed_urls, peer.claimed_until) = (hello.urls.clone(), index);
+            peer.fallback_urls.clone_from(&peer.urls);
         } else if is_late && peer.claimed_until == 0 {
             // A member that starts late may have no key yet, and versions before 0.3.0 send no index. So it tries
             // these URLs besides the initial ones.
@@ -52,7 +118,6 @@ impl Links {
             peer.claimed_urls = peer.urls.iter().chain(others).cloned().collect();
         }
         if has_moved {
-            (peer.seen, peer.copies) = (None, None);
             self.disconnect(now, hello.from, "the peer has moved to another URL");
         }
     }
