@@ -601,6 +601,8 @@ impl Host {
                 self.replica.note_peer_exit(now.monotonic, peer);
             } else if let Some(peer) = self.links.next_blocked() {
                 self.replica.note_blocked_link(peer);
+            } else if let Some(position) = self.links.take_acknowledged() {
+                self.replica.note_acknowledged(now.monotonic, position);
             } else {
                 return;
             }

@@ -81,6 +81,8 @@ pub struct Links {
     tops: VecDeque<(MemberId, TopMessage)>,
     exited: Vec<MemberId>,
     blocked: Vec<MemberId>,
+    /// See [`Self::take_acknowledged`].
+    acknowledged: Option<Position>,
     disk_hangs: BTreeMap<MemberId, DiskHang>,
     /// Connections whose output was empty and is not any more.
     writable: Vec<ConnectionId>,
@@ -153,6 +155,7 @@ impl Links {
             tops: VecDeque::new(),
             exited: Vec::new(),
             blocked: Vec::new(),
+            acknowledged: None,
             disk_hangs: BTreeMap::new(),
             writable: Vec::new(),
             keys: Keys::default(),

@@ -141,3 +141,22 @@ fn a_member_that_has_missed_a_mistyped_update_helps_to_correct_it() {
     s.call::<()>(2, "etcdserverpb.Cluster/MemberUpdate", &update).expect("it is updated");
     s.put(0, "key", "later");
 }
+
+#[test]
+fn a_former_host_that_has_heard_of_its_lost_entries_completes_no_quorum() {
+    let mut s = without_third();
+    let leftover = s.copy_directory(0);
+    move_member(&mut s, 0, 3);
+    s.revert(leftover);
+    s.wait(seconds(5));
+    s.restart(0);
+    s.wait(seconds(2));
+    [1, 3].into_iter().for_each(|at| s.kill(at));
+
+    s.restart(2);
+    s.wait(seconds(30));
+    assert!(s.try_put(2, "key", "with the leftover").is_err());
+    s.kill(0);
+    [1, 3].into_iter().for_each(|at| s.restart(at));
+    s.expect(2, "key", "moved");
+}

@@ -122,6 +122,14 @@ impl Replica {
         self.advance_first_election();
     }
 
+    /// Records that this member once acknowledged entries up to `position`, as a peer has reported.
+    ///
+    /// [`Input::Connected`](crate::replica::Input::Connected) does that too, but only if the peer dials back. It
+    /// does not dial an older copy of this member that runs at a former address.
+    pub fn note_acknowledged(&mut self, now: Instant, position: Position) {
+        self.raft.acknowledged_before(now, position, &mut self.out);
+    }
+
     /// Records the incarnation from the handshake of a peer that has connected.
     ///
     /// Below format level 4 (the cluster-wide version of the data formats), a snapshot cannot prove that it

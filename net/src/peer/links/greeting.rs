@@ -9,6 +9,7 @@ use bytes::Bytes;
 use quorra_core::codec::DecodeError;
 use quorra_core::history::Conflict;
 use quorra_core::identity::MemberId;
+use quorra_core::raft::Position;
 use quorra_core::time::Instant;
 
 use super::announcements::Announced;
@@ -251,6 +252,7 @@ impl Links {
         found.open = true;
         found.proven = welcome.has_proof();
         let (dialed, newest_caller) = (found.dialed, found.newest_caller);
+        let has_same_history = found.announced == Announced::Same && self.standing.is_final();
         // If the cluster was restored but this peer was left out, the position in its welcome refers to the
         // old history's log.
         let may_be_missed = self.may_be_missed(id);
@@ -261,6 +263,9 @@ impl Links {
         }
         if !may_be_missed && (is_proven || (!self.keys.are_known() && !peer.newcomer)) {
             peer.acknowledged = peer.acknowledged.max(welcome.value.mark());
+            if is_proven && has_same_history {
+                self.acknowledged = self.acknowledged.max(Some(welcome.value.mark()));
+            }
         }
         if let Some(outgoing) = peer.outgoing.get_mut(&lane) {
             *outgoing = Outgoing { state: Attempt::Open(connection), failures: 0, refusal: None };
@@ -268,6 +273,12 @@ impl Links {
         self.introduce(now, connection);
         self.review(id);
         self.disconnect_foreign(now);
+    }
+
+    /// The highest entry that this member has acknowledged, according to the welcomes since the last call. Unlike
+    /// [`Order::Up`], this includes peers that do not dial back.
+    pub(crate) fn take_acknowledged(&mut self) -> Option<Position> {
+        self.acknowledged.take()
     }
 
     /// Handles a rejection. One that would stop this member must be authenticated or, if this member has no
