@@ -157,8 +157,13 @@ impl BackupWorld {
         let holds = match (&result, goal) {
             (Ok((number, found)), Goal::Time(time)) => {
                 let mut writes = self.model.histories[*number].all_writes();
+                // A write that no log piece has is only in full backups, which keep its time in milliseconds.
+                let stamp = |it: &Write| match it.logged_in {
+                    Some(_) => it.stamp.0,
+                    None => it.stamp.0 - it.stamp.0.rem_euclid(1_000_000),
+                };
                 let is_late =
-                    |it: &Write| (revision..=*found).contains(&it.revision) && it.stamp > time;
+                    |it: &Write| (revision..=*found).contains(&it.revision) && stamp(it) > time.0;
                 // If a child history's clock is slow, its write can carry a time at which an ancestor history
                 // was still running. A restore to that time may then rightly choose the ancestor.
                 let mut later =
