@@ -6,11 +6,21 @@ use quorra_core::identity::MemberId;
 
 use crate::cluster::Cluster;
 
+/// Global flags for etcdctl and quorractl. Their default timeouts are as short as two seconds, and one fsync can
+/// take longer on a busy machine.
+pub(crate) fn long_timeouts(api: &str) -> [&'static str; 2] {
+    match api {
+        "2" => ["--timeout=30s", "--total-timeout=30s"],
+        _ => ["--dial-timeout=30s", "--command-timeout=30s"],
+    }
+}
+
 /// Runs etcdctl, and returns its output. A failure shows both stdout and stderr.
 pub(crate) fn etcdctl(api: &str, endpoints: &str, arguments: &[&str], input: &str) -> String {
     let mut child = Command::new("etcdctl")
         .env("ETCDCTL_API", api)
         .arg(format!("--endpoints={endpoints}"))
+        .args(long_timeouts(api))
         .args(arguments)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())

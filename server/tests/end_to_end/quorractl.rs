@@ -17,7 +17,7 @@ use quorra::transport::client;
 
 use crate::binaries;
 use crate::cluster::{Cluster, Member, REQUEST_TIMEOUT, wait_for};
-use crate::etcdctl::has_v2;
+use crate::etcdctl::{has_v2, long_timeouts};
 use crate::protobuf;
 
 /// A command of a transcript.
@@ -156,9 +156,11 @@ fn perform(tool: &str, step: &Step, member: &Member, names: &mut Names, transcri
         "2" => member.client.to_string(),
         _ => member.client.address.clone(),
     };
+    let tests_timeout = step.command.contains("timeout");
     let mut child = Command::new(tool)
         .env("ETCDCTL_API", &step.api)
         .args(["--endpoints", &endpoint])
+        .args(long_timeouts(&step.api).iter().filter(|_| !tests_timeout))
         .args(words(&names.command(&step.command)))
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())

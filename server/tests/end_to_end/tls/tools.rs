@@ -5,6 +5,7 @@ use std::process::{Child, Command, Output, Stdio};
 
 use super::*;
 use crate::binaries;
+use crate::etcdctl::long_timeouts;
 
 /// A tool, and the flags that pass it the test cluster's certificates.
 struct Tool<'a> {
@@ -165,7 +166,7 @@ fn works_over_both_apis(name: &str, fortress: &Fortress) {
     let v3 = Tool { flags: ["--cacert", "--cert", "--key"], ..v2 };
     let endpoints = format!("--endpoints={}", fortress.cluster.endpoints());
     let run = |tool: &Tool<'_>, api: &str, arguments: &[&str]| {
-        let all = [&[endpoints.as_str()], arguments].concat();
+        let all = [&[endpoints.as_str()], &long_timeouts(api)[..], arguments].concat();
         let output = tool.command(&all).env("ETCDCTL_API", api).output().expect("it was found");
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let (out, err) = (text(&output.stdout), text(&output.stderr));
