@@ -36,6 +36,7 @@ pub(super) mod message {
     pub(crate) const TOP_REQUEST: u32 = 30;
     pub(crate) const TOP_RESPONSE: u32 = 31;
     pub(crate) const ANNOUNCEMENT: u32 = 40;
+    pub(crate) const DUPLICATE: u32 = 41;
     pub(crate) const REFUSE_IN_TERM: u32 = 50;
     pub(crate) const CONDITION: u32 = 51;
     pub(crate) const TRANSFER: u32 = 52;

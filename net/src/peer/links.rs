@@ -22,6 +22,7 @@ mod backlog;
 mod belonging;
 mod blocked;
 mod channel;
+mod duplicates;
 mod exits;
 mod greeting;
 mod histories;
@@ -51,6 +52,7 @@ use self::attempt::{Attempt, Outgoing, RETRY_MAX};
 use self::backlog::Span;
 use self::belonging::Keys;
 use self::channel::{Connection, Due, Role};
+use self::duplicates::Refusals;
 use self::exits::ExitProbe;
 pub use self::order::Order;
 use self::versions::Versions;
@@ -94,6 +96,7 @@ pub struct Links {
     /// The history in which this member ran before it was restored.
     earlier_history: Option<HistoryId>,
     announcements: Announcements,
+    refusals: Refusals,
     /// When the member list was first set.
     began: Option<Instant>,
 }
@@ -117,6 +120,8 @@ struct Peer {
     introduction: Option<PeerKey>,
     /// The peer's incarnation in its last accepted hello.
     heard: Option<Incarnation>,
+    /// The incarnation that has last accepted a connection from this member.
+    reached: Option<Incarnation>,
     /// The newest incarnation that has sent an authenticated response from the peer's URL.
     seen: Option<Incarnation>,
     /// The URL of that response.
@@ -164,6 +169,7 @@ impl Links {
             log_source: None,
             earlier_history: None,
             announcements: Announcements::default(),
+            refusals: Refusals::default(),
             began: None,
         }
     }
@@ -231,6 +237,7 @@ impl Links {
 
     fn forget(&mut self, id: MemberId) {
         let Some(peer) = self.peers.remove(&id) else { return };
+        self.forget_refusal(id, None);
         if peer.up {
             self.orders.push_back(Order::Down(id));
         }
@@ -308,6 +315,9 @@ impl Links {
     fn lost(&mut self, now: Instant, connection: ConnectionId, role: Role, reason: &str) {
         match role {
             Role::Outgoing(id, lane) => {
+                if lane == Lane::Control {
+                    self.forget_refusal(id, Some(connection));
+                }
                 let jitter = self.random.below(1_000);
                 let Some(outgoing) = self.outgoing(id, lane) else { return };
                 let first = outgoing.failures == 0;
@@ -476,13 +486,16 @@ impl Links {
                     if matches!(frame.kind, Kind::Append | Kind::Chunk) {
                         self.follow(now, connection);
                     }
-                    let message = message::decode(frame)?.and_then(|it| self.restrict(id, it));
+                    let message = message::decode(frame)?
+                        .filter(|it| !self.is_from_other_process(id, it))
+                        .and_then(|it| self.restrict(id, it));
                     self.orders.extend(message.map(|message| Order::Message(id, message)));
                 }
                 (Role::Caller, _) => {
                     self.greet(now, connection, frame.content, mark)?;
                 }
                 (Role::Outgoing(..), Kind::Control) => {
+                    self.read_duplicate_notice(connection, &frame);
                     self.read_announcement(now, connection, &frame)?;
                 }
                 (Role::Outgoing(id, lane), Kind::Welcome) => {
@@ -509,7 +522,7 @@ impl Links {
         to: MemberId,
         message: Message,
     ) -> Option<Message> {
-        if self.is_unchecked(to) {
+        if self.refusals.forbid_sending() || self.is_unchecked(to) {
             return Some(message);
         }
         let wanted = match &message {

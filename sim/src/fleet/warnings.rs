@@ -39,7 +39,8 @@ const TABLE: &[Row] = &[
     ),
     (&["the v2 API accepts writes"], 0, &[(Own, &[V3Auth])]),
     (&["removed from the cluster"], 0, &[(Any, &[Membership, Outsider, Fork])]),
-    (&["may run on a copy", "the state hash of a member differs"], 5, &[(Any, &[Fork])]),
+    (&["may run on a copy", "sends no Raft messages"], 5, &[(Any, &[Fork])]),
+    (&["the state hash of a member differs"], 5, &[(Any, &[Fork])]),
     // A restored member reconnects when it learns the history ID that distinguishes the restored cluster from
     // the original, because its earlier handshakes have not confirmed that ID.
     (&["needs a new handshake"], 5, &[(Any, &[Fork, Damage]), (Own, &[Restored])]),

@@ -3,6 +3,7 @@
 #![cfg(madsim)]
 
 mod backups;
+mod duplicates;
 mod failover;
 mod faults;
 mod force_flag;

@@ -10,7 +10,7 @@ use crate::histories::{listed_id, peer_url, set_peer_urls};
 use crate::seconds;
 
 /// Updates the peer URL of the running member `from`, and restarts it on the machine `to`.
-fn move_member(s: &mut Scenario, from: usize, to: usize) {
+pub(crate) fn move_member(s: &mut Scenario, from: usize, to: usize) {
     set_peer_urls(s, from, from, &[to]);
     s.kill(from);
     s.copy_to(from, to);
@@ -18,7 +18,7 @@ fn move_member(s: &mut Scenario, from: usize, to: usize) {
     s.put(to, "key", "moved");
 }
 
-fn restart_and_wait(s: &mut Scenario, at: usize) {
+pub(crate) fn restart_and_wait(s: &mut Scenario, at: usize) {
     s.restart(at);
     s.until("it runs", |s| s.replica(at).is_some());
     s.wait(Duration::from_millis(200));

@@ -50,6 +50,8 @@ pub(super) struct Connection {
     pub(super) dialed: Option<Address>,
     /// Outgoing: the peer's newest incarnation that had dialed this member when the hello was sent.
     pub(super) newest_caller: Option<Incarnation>,
+    /// Outgoing: the peer has said that it is connected to another process of this member.
+    pub(super) has_duplicate_notice: bool,
     /// The opener's proof. It is kept even if there is no key to verify it with yet.
     pub(super) proof: Option<Proof>,
     /// Incoming: the peer's proof is verified. Outgoing: the welcome had a proof, which was verified if a key
@@ -103,6 +105,7 @@ impl Connection {
             hello: Bytes::new(),
             dialed: None,
             newest_caller: None,
+            has_duplicate_notice: false,
             proof: None,
             proven: false,
             is_certified: false,

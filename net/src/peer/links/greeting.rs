@@ -169,6 +169,7 @@ impl Links {
             if !matches!(refusal, Rejection::History(_)) {
                 self.orders.push_back(Order::Complain("refused peers", text));
             }
+            self.send_duplicate_notice(now, connection, &hello, refusal);
             return self.refuse(now, connection, refusal);
         }
         let heard = self.peers.get(&id).and_then(|peer| peer.heard);
@@ -257,7 +258,7 @@ impl Links {
         // old history's log.
         let may_be_missed = self.may_be_missed(id);
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        peer.foreign = None;
+        (peer.foreign, peer.reached) = (None, Some(welcome.value.incarnation));
         if is_proven {
             peer.note_response(dialed, welcome.value.incarnation, newest_caller);
         }
@@ -269,6 +270,9 @@ impl Links {
         }
         if let Some(outgoing) = peer.outgoing.get_mut(&lane) {
             *outgoing = Outgoing { state: Attempt::Open(connection), failures: 0, refusal: None };
+        }
+        if lane == Lane::Control {
+            self.forget_refusal(id, None);
         }
         self.introduce(now, connection);
         self.review(id);
@@ -329,6 +333,9 @@ impl Links {
             Rejection::Removed if is_believed => self.orders.push_back(Order::Removed(id)),
             Rejection::Incarnation(later) if is_believed && later > self.incarnation => {
                 self.orders.push_back(Order::Superseded);
+            }
+            Rejection::Incarnation(_) if is_believed && lane == Lane::Control => {
+                self.note_refusal(id, connection);
             }
             Rejection::Version(demanded) => {
                 peer.version = self.versions.readable(demanded).unwrap_or(peer.version);

@@ -40,6 +40,7 @@ impl Peer {
             acknowledged: Position::default(),
             introduction: None,
             heard: None,
+            reached: None,
             seen: None,
             seen_at: None,
             newest: None,
