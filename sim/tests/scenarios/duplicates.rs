@@ -76,7 +76,7 @@ fn a_second_quorum_ends_even_if_its_term_is_higher() {
 }
 
 #[test]
-fn a_second_quorum_does_not_resume_after_a_restart() {
+fn a_second_quorum_ends_again_after_each_restart() {
     let mut s = with_second_quorum();
     write_many(&mut s, 3);
     reconnect_former_host(&mut s);
