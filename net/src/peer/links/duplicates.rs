@@ -72,8 +72,8 @@ impl Links {
         }
     }
 
-    /// Handles the refusal of a control connection that names an earlier start of this member. A learner's does
-    /// not count, because the other process cannot form a quorum with it.
+    /// Handles the refusal of a control connection that names an earlier start of this member. A refusal by a
+    /// learner is ignored, because a learner is in no quorum.
     pub(super) fn note_refusal(&mut self, peer: MemberId, connection: ConnectionId) {
         let is_voter = self.membership.members.get(&peer).is_some_and(|it| !it.is_learner);
         let found = self.connections.get(&connection);
