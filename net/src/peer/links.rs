@@ -93,6 +93,8 @@ pub struct Links {
     standing: Standing,
     /// The standing of the peer from which this member has received its first entries or snapshot.
     log_source: Option<Standing>,
+    /// The peer that has last sent entries or a snapshot.
+    last_leader: Option<MemberId>,
     /// The history in which this member ran before it was restored.
     earlier_history: Option<HistoryId>,
     announcements: Announcements,
@@ -108,7 +110,7 @@ struct Peer {
     claimed_urls: Vec<String>,
     /// The peer's applied index when it sent those URLs. From this index on, the local member list is as new as the peer's.
     claimed_until: u64,
-    /// What `urls` was at that time.
+    /// What `urls` was when the peer reported a move.
     fallback_urls: Vec<String>,
     /// The peer is not in the local member list yet.
     newcomer: bool,
@@ -167,6 +169,7 @@ impl Links {
             versions: Versions::default(),
             standing: Standing::default(),
             log_source: None,
+            last_leader: None,
             earlier_history: None,
             announcements: Announcements::default(),
             refusals: Refusals::default(),
@@ -484,6 +487,7 @@ impl Links {
                     self.read_announcement(now, connection, &frame)?;
                     self.tops.extend(TopMessage::decode(&frame)?.map(|top| (id, top)));
                     if matches!(frame.kind, Kind::Append | Kind::Chunk) {
+                        self.last_leader = Some(id);
                         self.follow(now, connection);
                     }
                     let message = message::decode(frame)?

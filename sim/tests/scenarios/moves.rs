@@ -129,6 +129,105 @@ fn a_member_that_has_reached_a_former_host_accepts_the_real_one_after_catching_u
     s.put(3, "key", "later");
 }
 
+/// The real m0 is down. Its former host starts together with m2, which has missed the move.
+fn expect_former_host_is_dropped(mut s: Scenario, former: usize, real: usize, delay: Duration) {
+    s.kill(real);
+    s.set_round_trip(1, 2, delay);
+    [former, 2].into_iter().for_each(|at| s.restart(at));
+    s.expect(2, "key", "moved");
+    s.wait(seconds(15));
+    s.put(2, "key", "real quorum");
+    s.kill(1);
+    s.wait(seconds(15));
+    for at in [former, 2] {
+        assert!(s.try_put(at, "other", "with the former host").is_err(), "m{at} accepts writes");
+    }
+    [former, 2].into_iter().for_each(|at| s.kill(at));
+    [1, real].into_iter().for_each(|at| s.restart(at));
+    s.expect(real, "key", "real quorum");
+}
+
+#[test]
+fn a_member_that_catches_up_drops_a_former_host_that_has_missed_the_update() {
+    for delay in [1, 100].map(Duration::from_millis) {
+        let mut s = without_third();
+        let leftover = s.copy_directory(0);
+        move_member(&mut s, 0, 3);
+        s.revert(leftover);
+        expect_former_host_is_dropped(s, 0, 3, delay);
+    }
+}
+
+#[test]
+fn a_member_that_catches_up_drops_a_former_host_that_has_applied_the_update() {
+    for delay in [1, 100].map(Duration::from_millis) {
+        let mut s = without_third();
+        move_member(&mut s, 0, 3);
+        expect_former_host_is_dropped(s, 0, 3, delay);
+    }
+}
+
+#[test]
+fn a_member_that_catches_up_drops_a_former_host_after_a_move_and_a_move_back() {
+    for delay in [1, 100].map(Duration::from_millis) {
+        let mut s = without_third();
+        move_member(&mut s, 0, 3);
+        let leftover = s.copy_directory(3);
+        move_member(&mut s, 3, 0);
+        s.revert(leftover);
+        expect_former_host_is_dropped(s, 3, 0, delay);
+    }
+}
+
+#[test]
+fn a_member_that_cannot_reach_the_new_host_does_not_use_the_former_one() {
+    let mut s = without_third();
+    move_member(&mut s, 0, 3);
+    s.wait(seconds(5));
+    s.cut(2, 3);
+    s.cut(0, 1);
+    [0, 2].into_iter().for_each(|at| s.restart(at));
+    s.wait(seconds(15));
+    s.kill(1);
+    s.wait(seconds(15));
+    for at in [0, 2] {
+        assert!(s.try_put(at, "key", "with the former host").is_err(), "m{at} accepts writes");
+    }
+}
+
+#[test]
+fn members_that_have_missed_an_update_follow_a_leader_that_has_not_moved_yet() {
+    for members in [3, 5] {
+        let mut s = Scenario::start(members);
+        s.put(0, "key", "old");
+        let leader = s.resting_leader();
+        let followers = Vec::from_iter((0..members).filter(|it| *it != leader));
+        let (stale, others) = followers.split_at(members / 2);
+        stale.iter().for_each(|at| s.kill(*at));
+        s.put(leader, "key", "new");
+        set_peer_urls(&mut s, leader, leader, &[members]);
+        stale.iter().for_each(|at| s.restart(*at));
+        s.wait(seconds(15));
+        assert_eq!(s.leader(), leader);
+        others.iter().for_each(|at| s.kill(*at));
+        stale.iter().for_each(|at| _ = s.put(*at, "key", "before the move"));
+
+        s.kill(leader);
+        s.copy_to(leader, members);
+        s.restart(members);
+        s.put(stale[0], "key", "after the move");
+    }
+}
+
+#[test]
+fn running_members_stay_connected_after_an_update_of_every_url() {
+    let mut s = Scenario::start(3);
+    s.put(0, "key", "old");
+    (0..3).for_each(|at| set_peer_urls(&mut s, at, at, &[at + 3]));
+    s.kill(2);
+    (0..2).for_each(|at| _ = s.put(at, "key", "new"));
+}
+
 #[test]
 fn a_member_that_has_missed_a_mistyped_update_helps_to_correct_it() {
     let mut s = without_third();
@@ -139,6 +238,42 @@ fn a_member_that_has_missed_a_mistyped_update_helps_to_correct_it() {
     s.expect(2, "key", "new");
     let update = MemberUpdateRequest { id, peer_urls: vec![peer_url(0)] };
     s.call::<()>(2, "etcdserverpb.Cluster/MemberUpdate", &update).expect("it is updated");
+    s.put(0, "key", "later");
+}
+
+/// Lists m0 at the URL of m3, and restarts all members, which ends the connections from before the update.
+fn with_mistyped_url(members: usize) -> (Scenario, MemberUpdateRequest) {
+    let mut s = Scenario::start(members);
+    s.put(0, "key", "old");
+    let correction = MemberUpdateRequest { id: listed_id(&s, 0, 0), peer_urls: vec![peer_url(0)] };
+    set_peer_urls(&mut s, 0, 0, &[3]);
+    (0..members).for_each(|at| restart_and_wait(&mut s, at));
+    (s, correction)
+}
+
+#[test]
+fn the_other_members_correct_a_mistyped_url() {
+    let (mut s, correction) = with_mistyped_url(3);
+    s.put(1, "key", "new");
+    s.call::<()>(1, "etcdserverpb.Cluster/MemberUpdate", &correction).expect("it is updated");
+    s.expect(0, "key", "new");
+    s.kill(2);
+    s.put(0, "key", "later");
+}
+
+#[test]
+fn two_members_correct_a_mistyped_url_while_it_leads_to_the_member() {
+    let (mut s, correction) = with_mistyped_url(2);
+    s.kill(0);
+    s.copy_to(0, 3);
+    s.restart(3);
+    s.expect(1, "key", "old");
+    s.put(1, "key", "new");
+    s.call::<()>(1, "etcdserverpb.Cluster/MemberUpdate", &correction).expect("it is updated");
+    s.kill(3);
+    s.copy_to(3, 0);
+    s.restart(0);
+    s.expect(0, "key", "new");
     s.put(0, "key", "later");
 }
 

@@ -51,13 +51,14 @@ pub(super) struct Sealed {
 }
 
 impl Sealed {
-    fn decode(&self) -> Option<Announcement> {
+    /// Also returns the sender's `Links::reached_addresses`, which version 0.4.0 does not send.
+    fn decode(&self) -> Option<(Announcement, Vec<Address>)> {
         let mut fields = Fields(&self.content);
         let mut it = fields.take::<Announcement>().ok()?;
         let evidence = fields.take();
         it.is_from_0_4_0 = evidence.is_err();
         it.evidence = evidence.unwrap_or_else(|_| Announcement::from(it.profile.clone()).evidence);
-        Some(it)
+        Some((it, fields.take().unwrap_or_default()))
     }
 }
 
@@ -111,7 +112,10 @@ impl Links {
     /// Sets what the next handshakes say, and sends it to the connected peers if that is due.
     fn announce(&mut self, now: Instant, announcement: Announcement) {
         let mut content = BytesMut::new();
-        control::put(&mut content, &(&announcement, &announcement.evidence));
+        control::put(
+            &mut content,
+            &(&announcement, &announcement.evidence, self.reached_addresses()),
+        );
         let Announcement { profile, disputes, evidence, .. } = announcement;
         self.announcements.own = content.into();
         self.announcements.has_yielded = profile.service == Service::Yielded;
@@ -425,7 +429,7 @@ impl Links {
         route: Route,
         is_trusted: bool,
     ) {
-        let announcement = sealed.decode();
+        let (announcement, reached) = sealed.decode().unzip();
         let histories =
             announcement.as_ref().map(|it| it.profile.id).zip(self.announcements.history);
         let is_other = histories.is_some_and(|(theirs, ours)| theirs != ours);
@@ -434,6 +438,7 @@ impl Links {
             it.announced = announced;
             it.is_withdrawn =
                 announcement.as_ref().is_some_and(|it| it.profile.service != Service::Serving);
+            it.reached = reached.unwrap_or_default();
             it.standing = announcement.as_ref().map(|it| it.profile.standing).or(it.standing);
         });
         if let (Route::Address(at), Some(theirs), true) = (route, &announcement, is_trusted) {

@@ -62,6 +62,8 @@ pub(super) struct Connection {
     pub(super) announced: Announced,
     /// The peer's last announcement on this connection says that it serves no clients.
     pub(super) is_withdrawn: bool,
+    /// The URLs at which the peer has reached the other members, according to that announcement.
+    pub(super) reached: Vec<Address>,
     /// The peer's last description of its data on this connection, used to detect a split brain.
     pub(super) standing: Option<Standing>,
     /// The deadline for the caller to authenticate.
@@ -111,6 +113,7 @@ impl Connection {
             is_certified: false,
             announced: Announced::Nothing,
             is_withdrawn: false,
+            reached: Vec::new(),
             standing: None,
             shows_by: (role == Role::Stranger).then(|| now + GREETING_TIME),
         }

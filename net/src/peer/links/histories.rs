@@ -41,7 +41,7 @@ impl Links {
         let has_changed = standing.stage != self.standing.stage;
         self.standing = standing;
         if standing.is_final() {
-            self.peers.values_mut().for_each(|peer| peer.forget_claim(standing.applied));
+            self.review_urls(now);
         }
         if has_changed {
             self.disconnect_foreign(now);

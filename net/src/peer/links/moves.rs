@@ -7,6 +7,9 @@
 //! The peer's former host may start again with old data, and must not take the place of the real member. So an
 //! outdated URL is only a fallback, for a peer that has not moved yet. A response from there does not show which
 //! *incarnation* (start) of the peer is the real one.
+//!
+//! Open connections survive an update, because the peer moves only afterwards. They are closed, and the fallback
+//! ends, on proof that it has moved: it has responded at its newest URL, to this member or to a connected one.
 
 use quorra_core::identity::Incarnation;
 use quorra_core::time::Instant;
@@ -15,10 +18,11 @@ use super::attempt::{Attempt, Outgoing};
 use super::{Links, Peer};
 use crate::arbitration::Address;
 use crate::machine::ConnectionId;
-use crate::peer::handshake::Hello;
+use crate::peer::handshake::{Hello, Lane};
 
 /// After this many failures in a row, the outdated URLs are dialed too.
 const FAILURES_BEFORE_FALLBACK: u32 = 3;
+const MOVED: &str = "the peer has moved to another URL";
 
 impl Peer {
     fn newest_urls(&self) -> &[String] {
@@ -43,14 +47,16 @@ impl Peer {
     }
 
     /// Returns to the local member list, if that is up to date at this applied index.
-    pub(super) fn forget_claim(&mut self, applied: u64) {
+    fn forget_claim(&mut self, applied: u64, is_leader: bool) {
         if applied < self.claimed_until {
             return;
         }
         self.claimed_urls.clear();
-        // If one connection has used the fallback, the others still need it.
+        // If one connection has used the fallback, the others still need it. A leader needs it too, because this
+        // member can catch up over the leader's connections before it has opened its own.
         let is_open = |it: &Outgoing| matches!(it.state, Attempt::Open(_));
-        if self.outgoing.values().all(is_open) || !self.outgoing.values().any(is_open) {
+        let is_needed = is_leader || self.outgoing.values().any(is_open);
+        if self.outgoing.values().all(is_open) || !is_needed {
             self.fallback_urls.clear();
         }
     }
@@ -76,6 +82,32 @@ impl Peer {
 }
 
 impl Links {
+    /// The URLs at which the peers have last responded. They are sent with this member's announcements.
+    pub(super) fn reached_addresses(&self) -> Vec<Address> {
+        self.peers.values().filter_map(|it| it.seen_at).collect()
+    }
+
+    /// Returns to the local member list where that is up to date, and leaves the URLs from which peers have moved.
+    pub(super) fn review_urls(&mut self, now: Instant) {
+        let mut outdated = Vec::new();
+        let control = |peer: &Peer| self.connections.get(peer.incoming.get(&Lane::Control)?);
+        let mut reached = self.reached_addresses();
+        reached.extend(self.peers.values().filter_map(control).flat_map(|it| &it.reached));
+        for (id, peer) in &mut self.peers {
+            peer.forget_claim(self.standing.applied, self.last_leader == Some(*id));
+            if !reached.iter().any(|at| at.0 == *id && peer.is_newest(Some(*at))) {
+                continue;
+            }
+            peer.fallback_urls.clear();
+            let is_outdated = |connection: &ConnectionId| {
+                self.connections.get(connection).is_some_and(|it| !peer.is_newest(it.dialed))
+            };
+            let dialed = peer.outgoing.values().filter_map(Outgoing::connection);
+            outdated.extend(dialed.filter(is_outdated));
+        }
+        outdated.into_iter().for_each(|it| self.abandon(now, it, MOVED));
+    }
+
     /// The applied index in this hello, if its URLs are the newest that are known of a listed peer. With a key, a
     /// hello is authenticated before it takes effect.
     fn newer_index(&self, connection: ConnectionId, hello: &Hello) -> Option<u64> {
@@ -110,7 +142,6 @@ impl Links {
         let Some(peer) = self.peers.get_mut(&hello.from) else { return };
         if let Some(index) = index {
             (peer.claimed_urls, peer.claimed_until) = (hello.urls.clone(), index);
-            peer.fallback_urls.clone_from(&peer.urls);
         } else if is_late && peer.claimed_until == 0 {
             // A member that starts late may have no key yet, and versions before 0.3.0 send no index. So it tries
             // these URLs besides the initial ones.
@@ -118,7 +149,8 @@ impl Links {
             peer.claimed_urls = peer.urls.iter().chain(others).cloned().collect();
         }
         if has_moved {
-            self.disconnect(now, hello.from, "the peer has moved to another URL");
+            peer.fallback_urls.clone_from(&peer.urls);
+            self.disconnect(now, hello.from, MOVED);
         }
     }
 }
