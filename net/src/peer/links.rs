@@ -230,7 +230,9 @@ impl Links {
         for id in gone.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.forget(id);
         }
-        for member in membership.members.values().filter(|member| member.id != self.me) {
+        let me = self.me;
+        for member in membership.members.values().filter(|member| member.id != me) {
+            self.keep_connections(member.id, &member.peer_urls);
             let peer = self.peers.entry(member.id).or_insert_with(|| Peer::new(now));
             peer.newcomer = false;
             peer.urls.clone_from(&member.peer_urls);

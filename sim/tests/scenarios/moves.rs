@@ -220,6 +220,22 @@ fn members_that_have_missed_an_update_follow_a_leader_that_has_not_moved_yet() {
 }
 
 #[test]
+fn a_member_keeps_its_connections_to_a_moving_peer_until_that_stops() {
+    let mut s = Scenario::start(3);
+    s.put(0, "key", "old");
+    restart_and_wait(&mut s, 2);
+    s.put(2, "key", "restarted");
+    s.wait(seconds(5));
+    // m2 never reaches m3, so it still reports the first URL when that is listed again.
+    s.cut(2, 3);
+    move_member(&mut s, 0, 3);
+    s.wait(seconds(5));
+    set_peer_urls(&mut s, 1, 3, &[0]);
+    s.kill(2);
+    s.put(3, "key", "before the move back");
+}
+
+#[test]
 fn running_members_stay_connected_after_an_update_of_every_url() {
     let mut s = Scenario::start(3);
     s.put(0, "key", "old");

@@ -48,6 +48,8 @@ pub(super) struct Connection {
     pub(super) hello: Bytes,
     /// Outgoing: the address that was dialed, which may have left the member list since.
     pub(super) dialed: Option<Address>,
+    /// Outgoing: the peer was connected when its URL was updated, so this leads to no former host.
+    pub(super) survives_update: bool,
     /// Outgoing: the peer's newest incarnation that had dialed this member when the hello was sent.
     pub(super) newest_caller: Option<Incarnation>,
     /// Outgoing: the peer has said that it is connected to another process of this member.
@@ -106,6 +108,7 @@ impl Connection {
             version: Level::One,
             hello: Bytes::new(),
             dialed: None,
+            survives_update: false,
             newest_caller: None,
             has_duplicate_notice: false,
             proof: None,

@@ -8,13 +8,15 @@
 //! outdated URL is only a fallback, for a peer that has not moved yet. A response from there does not show which
 //! *incarnation* (start) of the peer is the real one.
 //!
-//! Open connections survive an update, because the peer moves only afterwards. They are closed, and the fallback
-//! ends, on proof that it has moved: it has responded at its newest URL, to this member or to a connected one.
+//! A member that applies an update as it happens keeps its connections, which lead to the real peer. One that has
+//! missed the update may have connected to the former host. It closes those connections, and ends the fallback,
+//! once the peer has responded at its newest URL, to this member or to a connected one.
 
-use quorra_core::identity::Incarnation;
+use quorra_core::identity::{Incarnation, MemberId};
 use quorra_core::time::Instant;
 
 use super::attempt::{Attempt, Outgoing};
+use super::channel::Role;
 use super::{Links, Peer};
 use crate::arbitration::Address;
 use crate::machine::ConnectionId;
@@ -82,6 +84,24 @@ impl Peer {
 }
 
 impl Links {
+    /// Whether a connected peer had applied more entries when it dialed than this member has now.
+    fn is_catching_up(&self) -> bool {
+        self.connections.values().any(|it| {
+            matches!(it.role, Role::Incoming(..))
+                && Hello::standing(&it.hello).is_some_and(|it| it.applied > self.standing.applied)
+        })
+    }
+
+    /// Marks the connections to a peer whose URLs change to `urls`, unless this member has missed that update.
+    pub(super) fn keep_connections(&mut self, id: MemberId, urls: &[String]) {
+        let is_updated = |it: &&Peer| it.up && it.urls != urls && !self.is_catching_up();
+        let Some(peer) = self.peers.get(&id).filter(is_updated) else { return };
+        for it in self.connections.values_mut() {
+            it.survives_update |=
+                matches!(it.role, Role::Outgoing(to, _) if to == id) && peer.is_newest(it.dialed);
+        }
+    }
+
     /// The URLs at which the peers have last responded. They are sent with this member's announcements.
     pub(super) fn reached_addresses(&self) -> Vec<Address> {
         self.peers.values().filter_map(|it| it.seen_at).collect()
@@ -100,7 +120,8 @@ impl Links {
             }
             peer.fallback_urls.clear();
             let is_outdated = |connection: &ConnectionId| {
-                self.connections.get(connection).is_some_and(|it| !peer.is_newest(it.dialed))
+                let found = self.connections.get(connection);
+                found.is_some_and(|it| !(it.survives_update || peer.is_newest(it.dialed)))
             };
             let dialed = peer.outgoing.values().filter_map(Outgoing::connection);
             outdated.extend(dialed.filter(is_outdated));
