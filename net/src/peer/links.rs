@@ -54,6 +54,7 @@ use self::belonging::Keys;
 use self::channel::{Connection, Due, Role};
 use self::duplicates::Refusals;
 use self::exits::ExitProbe;
+use self::moves::Contact;
 pub use self::order::Order;
 use self::versions::Versions;
 use super::frame::{self, Kind};
@@ -128,6 +129,8 @@ struct Peer {
     seen: Option<Incarnation>,
     /// The URL of that response.
     seen_at: Option<Address>,
+    /// The last response from the peer's newest URL. It is forgotten when that URL changes.
+    contact: Option<Contact>,
     /// The newest incarnation that has dialed this member and authenticated.
     newest: Option<Incarnation>,
     /// The peer's incarnations after `seen`, up to this one, are refused.
@@ -230,9 +233,7 @@ impl Links {
         for id in gone.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.forget(id);
         }
-        let me = self.me;
-        for member in membership.members.values().filter(|member| member.id != me) {
-            self.keep_connections(member.id, &member.peer_urls);
+        for member in membership.members.values().filter(|member| member.id != self.me) {
             let peer = self.peers.entry(member.id).or_insert_with(|| Peer::new(now));
             peer.newcomer = false;
             peer.urls.clone_from(&member.peer_urls);

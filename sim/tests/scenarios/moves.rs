@@ -196,6 +196,33 @@ fn a_member_that_cannot_reach_the_new_host_does_not_use_the_former_one() {
 }
 
 #[test]
+fn a_member_that_misses_a_move_during_a_short_partition_drops_the_former_host() {
+    let mut s = Scenario::start(3);
+    s.put(0, "key", "old");
+    let leader = s.resting_leader();
+    let (moving, stale) = ((leader + 1) % 3, (leader + 2) % 3);
+    let leftover = s.copy_directory(moving);
+    [leader, 3].into_iter().for_each(|at| s.cut(stale, at));
+    let id = listed_id(&s, leader, moving);
+    let update = MemberUpdateRequest { id, peer_urls: vec![peer_url(3)] };
+    s.call::<()>(leader, "etcdserverpb.Cluster/MemberUpdate", &update).expect("it is updated");
+    s.kill(moving);
+    s.copy_to(moving, 3);
+    s.restart(3);
+    s.put(3, "key", "moved");
+    s.kill(3);
+    s.revert(leftover);
+    restart_and_wait(&mut s, moving);
+
+    s.heal();
+    s.wait(seconds(15));
+    s.expect(stale, "key", "moved");
+    s.kill(leader);
+    s.wait(seconds(15));
+    assert!(s.try_put(stale, "key", "with the former host").is_err());
+}
+
+#[test]
 fn members_that_have_missed_an_update_follow_a_leader_that_has_not_moved_yet() {
     for members in [3, 5] {
         let mut s = Scenario::start(members);

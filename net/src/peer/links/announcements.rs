@@ -26,6 +26,7 @@ use serde::{Deserialize, Serialize};
 use super::Links;
 use super::attempt::Attempt;
 use super::channel::Role;
+use super::moves::Contact;
 use crate::arbitration::{
     Address, Announcement, Arbiter, Contacts, Dispute, Encounter, Profile, Route, Service,
 };
@@ -51,8 +52,8 @@ pub(super) struct Sealed {
 }
 
 impl Sealed {
-    /// Also returns the sender's `Links::reached_addresses`, which version 0.4.0 does not send.
-    fn decode(&self) -> Option<(Announcement, Vec<Address>)> {
+    /// Also returns the sender's `Links::contacts`, which version 0.4.0 does not send.
+    fn decode(&self) -> Option<(Announcement, Vec<Contact>)> {
         let mut fields = Fields(&self.content);
         let mut it = fields.take::<Announcement>().ok()?;
         let evidence = fields.take();
@@ -112,10 +113,7 @@ impl Links {
     /// Sets what the next handshakes say, and sends it to the connected peers if that is due.
     fn announce(&mut self, now: Instant, announcement: Announcement) {
         let mut content = BytesMut::new();
-        control::put(
-            &mut content,
-            &(&announcement, &announcement.evidence, self.reached_addresses()),
-        );
+        control::put(&mut content, &(&announcement, &announcement.evidence, self.contacts()));
         let Announcement { profile, disputes, evidence, .. } = announcement;
         self.announcements.own = content.into();
         self.announcements.has_yielded = profile.service == Service::Yielded;
@@ -429,7 +427,7 @@ impl Links {
         route: Route,
         is_trusted: bool,
     ) {
-        let (announcement, reached) = sealed.decode().unzip();
+        let (announcement, contacts) = sealed.decode().unzip();
         let histories =
             announcement.as_ref().map(|it| it.profile.id).zip(self.announcements.history);
         let is_other = histories.is_some_and(|(theirs, ours)| theirs != ours);
@@ -438,7 +436,7 @@ impl Links {
             it.announced = announced;
             it.is_withdrawn =
                 announcement.as_ref().is_some_and(|it| it.profile.service != Service::Serving);
-            it.reached = reached.unwrap_or_default();
+            it.contacts = contacts.unwrap_or_default();
             it.standing = announcement.as_ref().map(|it| it.profile.standing).or(it.standing);
         });
         if let (Route::Address(at), Some(theirs), true) = (route, &announcement, is_trusted) {

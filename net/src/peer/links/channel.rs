@@ -14,6 +14,7 @@ use quorra_core::time::{Duration, Instant};
 use super::super::handshake::Lane;
 use super::announcements::Announced;
 use super::backlog::Backlog;
+use super::moves::Contact;
 use crate::arbitration::Address;
 
 /// The time within which a caller must authenticate. Traffic does not extend it.
@@ -48,8 +49,8 @@ pub(super) struct Connection {
     pub(super) hello: Bytes,
     /// Outgoing: the address that was dialed, which may have left the member list since.
     pub(super) dialed: Option<Address>,
-    /// Outgoing: the peer was connected when its URL was updated, so this leads to no former host.
-    pub(super) survives_update: bool,
+    /// Outgoing: the incarnation that has accepted it.
+    pub(super) responder: Option<Incarnation>,
     /// Outgoing: the peer's newest incarnation that had dialed this member when the hello was sent.
     pub(super) newest_caller: Option<Incarnation>,
     /// Outgoing: the peer has said that it is connected to another process of this member.
@@ -64,8 +65,8 @@ pub(super) struct Connection {
     pub(super) announced: Announced,
     /// The peer's last announcement on this connection says that it serves no clients.
     pub(super) is_withdrawn: bool,
-    /// The URLs at which the peer has reached the other members, according to that announcement.
-    pub(super) reached: Vec<Address>,
+    /// The peer's contacts with the other members, according to that announcement.
+    pub(super) contacts: Vec<Contact>,
     /// The peer's last description of its data on this connection, used to detect a split brain.
     pub(super) standing: Option<Standing>,
     /// The deadline for the caller to authenticate.
@@ -108,7 +109,7 @@ impl Connection {
             version: Level::One,
             hello: Bytes::new(),
             dialed: None,
-            survives_update: false,
+            responder: None,
             newest_caller: None,
             has_duplicate_notice: false,
             proof: None,
@@ -116,7 +117,7 @@ impl Connection {
             is_certified: false,
             announced: Announced::Nothing,
             is_withdrawn: false,
-            reached: Vec::new(),
+            contacts: Vec::new(),
             standing: None,
             shows_by: (role == Role::Stranger).then(|| now + GREETING_TIME),
         }

@@ -251,6 +251,7 @@ impl Links {
             Err(error) => return self.close_unauthenticated(now, id, connection, error),
         };
         found.open = true;
+        found.responder = Some(welcome.value.incarnation);
         found.proven = welcome.has_proof();
         let (dialed, newest_caller) = (found.dialed, found.newest_caller);
         let has_same_history = found.announced == Announced::Same && self.standing.is_final();

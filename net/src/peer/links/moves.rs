@@ -8,15 +8,13 @@
 //! outdated URL is only a fallback, for a peer that has not moved yet. A response from there does not show which
 //! *incarnation* (start) of the peer is the real one.
 //!
-//! A member that applies an update as it happens keeps its connections, which lead to the real peer. One that has
-//! missed the update may have connected to the former host. It closes those connections, and ends the fallback,
-//! once the peer has responded at its newest URL, to this member or to a connected one.
+//! Open connections survive an update, because the peer moves only afterwards. They are closed on proof that they
+//! lead to a former host: another incarnation has responded at the newest URL, to this member or a connected one.
 
-use quorra_core::identity::{Incarnation, MemberId};
+use quorra_core::identity::Incarnation;
 use quorra_core::time::Instant;
 
 use super::attempt::{Attempt, Outgoing};
-use super::channel::Role;
 use super::{Links, Peer};
 use crate::arbitration::Address;
 use crate::machine::ConnectionId;
@@ -25,6 +23,9 @@ use crate::peer::handshake::{Hello, Lane};
 /// After this many failures in a row, the outdated URLs are dialed too.
 const FAILURES_BEFORE_FALLBACK: u32 = 3;
 const MOVED: &str = "the peer has moved to another URL";
+
+/// An authenticated response at a peer's newest URL, and the incarnation that sent it.
+pub(super) type Contact = (Address, Incarnation);
 
 impl Peer {
     fn newest_urls(&self) -> &[String] {
@@ -73,6 +74,7 @@ impl Peer {
         if !self.is_newest(at) {
             return;
         }
+        self.contact = at.map(|at| (at, responder));
         if !self.is_newest(self.seen_at) {
             (self.seen, self.copies) = (None, None);
         }
@@ -84,44 +86,28 @@ impl Peer {
 }
 
 impl Links {
-    /// Whether a connected peer had applied more entries when it dialed than this member has now.
-    fn is_catching_up(&self) -> bool {
-        self.connections.values().any(|it| {
-            matches!(it.role, Role::Incoming(..))
-                && Hello::standing(&it.hello).is_some_and(|it| it.applied > self.standing.applied)
-        })
+    /// The last contact with each peer. They are sent with this member's announcements.
+    pub(super) fn contacts(&self) -> Vec<Contact> {
+        self.peers.values().filter_map(|it| it.contact).collect()
     }
 
-    /// Marks the connections to a peer whose URLs change to `urls`, unless this member has missed that update.
-    pub(super) fn keep_connections(&mut self, id: MemberId, urls: &[String]) {
-        let is_updated = |it: &&Peer| it.up && it.urls != urls && !self.is_catching_up();
-        let Some(peer) = self.peers.get(&id).filter(is_updated) else { return };
-        for it in self.connections.values_mut() {
-            it.survives_update |=
-                matches!(it.role, Role::Outgoing(to, _) if to == id) && peer.is_newest(it.dialed);
-        }
-    }
-
-    /// The URLs at which the peers have last responded. They are sent with this member's announcements.
-    pub(super) fn reached_addresses(&self) -> Vec<Address> {
-        self.peers.values().filter_map(|it| it.seen_at).collect()
-    }
-
-    /// Returns to the local member list where that is up to date, and leaves the URLs from which peers have moved.
+    /// Returns to the local member list where that is up to date, and closes the connections to former hosts.
     pub(super) fn review_urls(&mut self, now: Instant) {
-        let mut outdated = Vec::new();
         let control = |peer: &Peer| self.connections.get(peer.incoming.get(&Lane::Control)?);
-        let mut reached = self.reached_addresses();
-        reached.extend(self.peers.values().filter_map(control).flat_map(|it| &it.reached));
+        let mut contacts = self.contacts();
+        contacts.extend(self.peers.values().filter_map(control).flat_map(|it| &it.contacts));
+        let mut outdated = Vec::new();
         for (id, peer) in &mut self.peers {
             peer.forget_claim(self.standing.applied, self.last_leader == Some(*id));
-            if !reached.iter().any(|at| at.0 == *id && peer.is_newest(Some(*at))) {
-                continue;
-            }
+            // If the URL is listed again later, the contact does not show that the peer has moved back.
+            peer.contact = peer.contact.filter(|(at, _)| peer.is_newest(Some(*at)));
+            let current =
+                contacts.iter().filter(|(at, _)| at.0 == *id && peer.is_newest(Some(*at)));
+            let Some(real) = current.map(|(_, responder)| *responder).max() else { continue };
             peer.fallback_urls.clear();
             let is_outdated = |connection: &ConnectionId| {
                 let found = self.connections.get(connection);
-                found.is_some_and(|it| !(it.survives_update || peer.is_newest(it.dialed)))
+                found.is_some_and(|it| !peer.is_newest(it.dialed) && it.responder != Some(real))
             };
             let dialed = peer.outgoing.values().filter_map(Outgoing::connection);
             outdated.extend(dialed.filter(is_outdated));

@@ -43,6 +43,7 @@ impl Peer {
             reached: None,
             seen: None,
             seen_at: None,
+            contact: None,
             newest: None,
             copies: None,
             version: quorra_core::format::Level::One,
